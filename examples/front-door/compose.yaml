@@ -44,3 +44,5 @@ networks:
 
 volumes:
   certificates:
+    labels:
+      weft.disposable: "true" # Traefik can request new certificates, so it may fail over to another manager

@@ -39,6 +39,7 @@ services:
 
   cache:
     image: redis:7
+    tmpfs: [/data] # a cache needs no volume
     networks: [back]
 
 networks:

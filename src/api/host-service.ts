@@ -38,6 +38,7 @@ import type {
   NodePing,
   NodeRole,
   NodeUpdate,
+  NodeVolumes,
   Plan,
   PlanRequest,
   PolicyApply,
@@ -57,6 +58,7 @@ import type {
   Secret,
   SecretCreate,
   Service,
+  ServiceChange,
   ServiceProgress,
   ServiceRequest,
   StackChange,
@@ -68,6 +70,7 @@ import type {
   Version,
   Volume,
   VolumeCreate,
+  VolumeRelease,
   VolumeRemoval,
   WaitResult,
 } from "./schema/index.ts";
@@ -256,7 +259,7 @@ export interface ClusterOperations {
 
 /** The operations on the cluster's services. All throw NOT_IN_CLUSTER and NOT_A_MANAGER. */
 export interface ServiceOperations {
-  createService(request: ServiceRequest): Promise<Created>;
+  createService(request: ServiceRequest): Promise<ServiceChange>;
   /** Returns the services by their names. The filters are `id`, `name`, `label` and `mode`. */
   services(filters: Filters): Promise<readonly Service[]>;
   service(reference: string): Promise<Service>;
@@ -267,15 +270,19 @@ export interface ServiceOperations {
   /** Yields services and their tasks, and then each change. Ends when one is removed, or this host is no manager any more. */
   serviceProgress(references: readonly string[], signal: AbortSignal): AsyncIterable<ServiceProgress>;
   /** `version` is the service's version that the request is based on. */
-  updateService(reference: string, request: ServiceRequest, version: number): Promise<Created>;
+  updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange>;
   /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */
   serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
-  rollBackService(reference: string): Promise<void>;
+  rollBackService(reference: string): Promise<ServiceChange>;
   removeService(reference: string): Promise<void>;
   /** Creates or changes all networks and services of a stack, or none. */
   deployStack(name: string, spec: StackSpec, signal?: AbortSignal): Promise<readonly StackChange[]>;
   /** Resolves when the stack's tasks have ended and its networks are gone. */
   removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]>;
+  /** Lists the volumes of all nodes. The filters are `name`, `label` and `dangling`. */
+  clusterVolumes(filters: Filters): Promise<readonly NodeVolumes[]>;
+  /** Removes a volume's bindings on one node. Throws VOLUME_NOT_FOUND, VOLUME_IN_USE and VOLUME_CONFLICT. */
+  releaseVolume(name: string, node: string | undefined): Promise<VolumeRelease>;
 }
 
 /** What takes over the connection of a request. */

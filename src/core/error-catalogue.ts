@@ -228,6 +228,10 @@ export const errorCatalogue = {
   VOLUME_NOT_FOUND: entry("NotFound", "The host has no volume with this name."),
   VOLUME_EXISTS: entry("Conflict", "The host has a volume with this name and other options."),
   VOLUME_IN_USE: entry("Conflict", "A sandbox has this volume. Remove the sandbox first."),
+  VOLUME_CONFLICT: entry(
+    "Conflict",
+    "The request would separate a service from its data, or several nodes have the volume and you must choose one.",
+  ),
   VOLUME_UNAVAILABLE: entry("Unavailable", "The kernel cannot mount the volume. Check its options."),
   POLICY_NOT_FOUND: entry("NotFound", "Neither this host nor its cluster has a policy with this name."),
   POLICY_REFUSED: entry(

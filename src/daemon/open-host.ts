@@ -283,8 +283,16 @@ async function open(
   });
   undo.push(() => engines.close());
   const executors = {
-    runtime: new RuntimeExecutor({ manager, registry, launcher, host, images, records: node.records }),
-    engine: new EngineExecutor(engines, controller),
+    runtime: new RuntimeExecutor({
+      manager,
+      registry,
+      launcher,
+      host,
+      images,
+      volumes,
+      records: node.records,
+    }),
+    engine: new EngineExecutor(engines, controller, volumes),
   };
   const agent = new TaskAgent({
     node,
@@ -296,6 +304,7 @@ async function open(
     jobs,
   });
   undo.push(() => agent.close());
+  undo.push(() => (options.isShuttingDown?.() === true ? agent.stopWriters() : undefined));
   const channels = new HostChannels({ node, executors, registry, manager, host, clock });
   undo.push(() => channels.close());
   const explain = new HostExplain({ ...parts, node, prober, host, events, hostNetns, random }, ending.signal);

@@ -1,8 +1,9 @@
 import type {
-  Created,
   Filters,
   LogQuery,
+  NodeVolumes,
   Service,
+  ServiceChange,
   ServiceOperations,
   ServiceProgress,
   ServiceRequest,
@@ -11,12 +12,14 @@ import type {
   StackSpec,
   Task,
   TaskOutput,
+  VolumeRelease,
 } from "../api/index.ts";
 import { filterBy, hasLabel, identityKeys, RegistryAccess, wordKey } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
 import {
   type Clock,
+  compact,
   deepEqual,
   type Id,
   inSlices,
@@ -29,11 +32,15 @@ import { parseImageName } from "../images/index.ts";
 import { clusterPolicies, clusterRequest, type HostPolicies, networksOf } from "../networks/index.ts";
 import { loginTable } from "../secrets/index.ts";
 import { noMeshWithNetAdmin, sandboxRequest } from "./agent/runtime-executor.ts";
+import { listVolumes, releaseVolume, surveyVolumes } from "./cluster-volumes.ts";
+import { checkServiceName } from "./manager/check-spec.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { serviceLogs } from "./manager/service-logs.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
+import { volumeNotices } from "./manager/volume-checks.ts";
+import { boundNodes } from "./manager/volume-placement.ts";
 import { type DigestOf, pinImage } from "./pin-image.ts";
 import { exampleSandbox } from "./placeholders.ts";
 import { type ServiceRecord, serviceTable } from "./records.ts";
@@ -58,12 +65,17 @@ export class HostServices implements ServiceOperations {
     this.#digestOf = digestOf;
   }
 
-  async createService({ Registries = usualAccess, ...desired }: ServiceRequest): Promise<Created> {
+  async createService({ Registries = usualAccess, ...desired }: ServiceRequest): Promise<ServiceChange> {
     const services = this.#services;
     const warnings = checkSandbox(desired);
     const pinned = await pinImage(desired, undefined, Registries, this.#digestOf);
-    const service = await services.create(pinned.spec, sharedLogins(Registries));
-    return this.#withWarnings(service, [...warnings, ...pinned.warnings]);
+    const volumes = await this.#surveyVolumes([desired]);
+    const service = await services.create(pinned.spec, sharedLogins(Registries), volumes.claims);
+    return this.#withWarnings(service, [
+      ...warnings,
+      ...pinned.warnings,
+      ...volumes.warningsFor(desired.Name),
+    ]);
   }
 
   async services(filters: Filters): Promise<readonly Service[]> {
@@ -142,7 +154,7 @@ export class HostServices implements ServiceOperations {
     }
   }
 
-  async updateService(reference: string, request: ServiceRequest, version: number): Promise<Created> {
+  async updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange> {
     const { Registries = usualAccess, ...desired } = request;
     const services = this.#services;
     const warnings = checkSandbox(desired);
@@ -151,8 +163,43 @@ export class HostServices implements ServiceOperations {
     const keepsImage = desired.Sandbox.Command.Image === service.spec.Sandbox.Command.Image;
     const access = keepsImage ? { ...Registries, Resolve: "never" as const } : Registries;
     const pinned = await pinImage(desired, service.spec, this.#withLoginsOf(service, access), this.#digestOf);
-    await services.update(reference, pinned.spec, version, sharedLogins(Registries));
-    return this.#withWarnings(services.find(reference), [...warnings, ...pinned.warnings]);
+    const volumes = await this.#surveyVolumes([desired]);
+    const updated = await services.update(
+      reference,
+      pinned.spec,
+      version,
+      sharedLogins(Registries),
+      volumes.claims,
+    );
+    return this.#withWarnings(updated, [
+      ...warnings,
+      ...pinned.warnings,
+      ...volumes.warningsFor(desired.Name),
+    ]);
+  }
+
+  /** Looks for existing data before a change. After the change, `warningsFor` returns what the user has not been told about a service. */
+  async #surveyVolumes(specs: readonly ServiceSpec[]) {
+    const { store } = this.#node.manager;
+    const noticesOf = (name: string) =>
+      serviceTable
+        .find(store, "name", name.toLowerCase())
+        .flatMap((service) => volumeNotices(store, service));
+    const known = new Set(specs.flatMap(({ Name }) => noticesOf(Name)));
+    const { claims, warnings } = await surveyVolumes(this.#node, specs);
+    const warningsFor = (name: string) => [
+      ...(name === specs[0]?.Name ? warnings : []),
+      ...noticesOf(name).filter((notice) => !known.has(notice)),
+    ];
+    return { claims, warningsFor };
+  }
+
+  clusterVolumes(filters: Filters): Promise<readonly NodeVolumes[]> {
+    return listVolumes(this.#node, filters);
+  }
+
+  releaseVolume(name: string, node: string | undefined): Promise<VolumeRelease> {
+    return releaseVolume(this.#node, name, node);
   }
 
   /** Adds the logins with which the nodes pull a service's images. The user's own come first. */
@@ -161,8 +208,9 @@ export class HostServices implements ServiceOperations {
     return { ...access, Logins: [...access.Logins, ...(kept ?? [])] };
   }
 
-  rollBackService(reference: string): Promise<void> {
-    return this.#services.rollBack(reference);
+  async rollBackService(reference: string): Promise<ServiceChange> {
+    const { id, version } = await this.#services.rollBack(reference);
+    return { Id: id, Version: version, Warnings: [] };
   }
 
   removeService(reference: string): Promise<void> {
@@ -203,7 +251,8 @@ export class HostServices implements ServiceOperations {
     const change = { put, remove: Prune ? otherPolicies(store, name, put) : [] };
     const networks = networksOf(clusterPolicies(store), change);
     const survey = await this.#policies.survey({ scope: "global", networks, change, findsCuts: false });
-    const changes = await services.deploy({
+    const volumes = await this.#surveyVolumes(specs);
+    const request = {
       policies: { put, survey },
       name,
       networks: Networks.map(clusterRequest),
@@ -212,7 +261,9 @@ export class HostServices implements ServiceOperations {
       services: pinned.map(({ spec }) => spec),
       logins: sharedLogins(Registries),
       prune: Prune,
-    });
+    };
+    const changes = await services.deploy(request, volumes.claims);
+    const notices = specs.map(({ Name }) => volumes.warningsFor(Name));
     await prunePolicies(this.#node, name, changes, signal);
     this.#policies.announce(changes.filter(({ Kind }) => Kind === "policy"));
     const unreached = networks.length === 0 ? [] : await this.#policies.untilEnforced();
@@ -223,7 +274,9 @@ export class HostServices implements ServiceOperations {
       if (change === changes.find(({ Kind }) => Kind === "policy") && unenforced.length > 0)
         return { ...change, Warnings: [...(change.Warnings ?? []), ...unenforced] };
       const at = specs.findIndex(({ Name }) => change.Kind === "service" && Name === change.Name);
-      const Warnings = [...(warnings[at] ?? []), ...(pinned[at]?.warnings ?? []), ...(change.Warnings ?? [])];
+      const Warnings = [warnings[at], pinned[at]?.warnings, notices[at], change.Warnings].flatMap(
+        (list) => list ?? [],
+      );
       return Warnings.length === 0 ? change : { ...change, Warnings };
     });
   }
@@ -237,8 +290,12 @@ export class HostServices implements ServiceOperations {
     return Services.of(this.#node.manager);
   }
 
-  #withWarnings(service: ServiceRecord, warnings: readonly string[]): Created {
-    return { Id: service.id, Warnings: [...warnings, ...serviceWarnings(this.#node.manager.store, service)] };
+  #withWarnings(service: ServiceRecord, warnings: readonly string[]): ServiceChange {
+    return {
+      Id: service.id,
+      Version: service.version,
+      Warnings: [...warnings, ...serviceWarnings(this.#node.manager.store, service)],
+    };
   }
 
   #views(services: readonly ServiceRecord[]): readonly Service[] {
@@ -256,10 +313,20 @@ export class HostServices implements ServiceOperations {
         service.virtuals.map(({ network, vips }) => [networks.get(network), vips]),
       ),
       Settled: service.isSettled,
+      Stable: service.isStable,
+      Warnings: [...service.warnings],
+      BoundNodes: boundNodes(manager.store, service),
+      ...compact({ FailedTask: service.failedTask, CrowdedNode: service.crowdedNode }),
       ClosedPorts: [...service.closedPorts],
       Problems: [...service.problems],
       ...(update && {
-        UpdateStatus: { State: update.state, Message: update.message, Changed: timeText(update.changed) },
+        UpdateStatus: {
+          State: update.state,
+          Message: update.message,
+          Changed: timeText(update.changed),
+          Version: update.since,
+          ...compact({ FailedVersion: update.failure?.version }),
+        },
       }),
     }));
   }
@@ -270,6 +337,7 @@ export class HostServices implements ServiceOperations {
  * {@link checkRequest}.
  */
 export function checkSandbox(spec: ServiceSpec): string[] {
+  checkServiceName(spec.Name);
   const example = exampleSandbox(spec);
   const { Image } = example.Command;
   if (Image !== undefined) parseImageName(Image);

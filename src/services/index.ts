@@ -1,6 +1,6 @@
 // Services and stacks: the manager places their tasks, and the agent runs them on a node.
 // Start with manager/orchestrate.ts, then agent/task-life.ts.
-// May import: secrets, engines, networks, containers, images, cluster, api, runtime, cnm, drivers, policy, balancer, dns, ipam, store, core.
+// May import: secrets, engines, networks, containers, images, volumes, cluster, api, runtime, cnm, drivers, policy, balancer, dns, ipam, store, core.
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { type Executors, executorFor, volumesOfTasks } from "./agent/executor.ts";
@@ -8,6 +8,7 @@ export { ownTask } from "./agent/own-tasks.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
+export { refuseRemovalWithWriters } from "./manager/handover.ts";
 export { servicesWith } from "./manager/service-secrets.ts";
 export { Services } from "./manager/services.ts";
 export type { DigestOf } from "./pin-image.ts";

@@ -10,7 +10,14 @@ import {
   taskLabel,
   WeftError,
 } from "../core/index.ts";
-import { hostPortsOf, serviceNameOf, type TaskRecord, type TaskTemplate, taskName } from "./records.ts";
+import {
+  hostPortsOf,
+  type ServiceRecord,
+  serviceNameOf,
+  type TaskRecord,
+  type TaskTemplate,
+  taskName,
+} from "./records.ts";
 
 /** A task with all that its node needs to run it. Its sandbox has no placeholders. */
 export type FilledTask = TaskRecord & Pick<TaskTemplate, "sandbox" | "ports" | "secrets" | "health">;
@@ -92,6 +99,23 @@ export function namedLabels({ Labels, Sandbox: { Hostname, Command } }: ServiceS
     .flatMap((text) => [...text.matchAll(placeholder)])
     .flatMap(([, expression = ""]) => labelPlaceholder.exec(expression.trim())?.slice(1) ?? []);
   return Object.fromEntries(Object.entries(Labels).filter(([key]) => keys.includes(key)));
+}
+
+/** Fills in the placeholders that are the same for all tasks of a slot. Those for the node need `node`. */
+export function fillForSlot(
+  text: string,
+  { id, spec }: Pick<ServiceRecord, "id" | "spec">,
+  slot: number,
+  node?: PlacedTask["node"],
+): string {
+  const placed = {
+    task: { id, slot, name: taskName(spec.Name, slot, id), service: id },
+    template: { sandbox: spec.Sandbox, labels: spec.Labels },
+    node: node ?? { id, hostname: "" },
+  };
+  return text.replace(placeholder, (whole, name: string) =>
+    node === undefined && name.includes(".Node.") ? `{{${name.trim()}}}` : (valueFor(name, placed) ?? whole),
+  );
 }
 
 /** Returns a task as it runs on `node`. Without a node, the sandbox keeps its placeholders. */

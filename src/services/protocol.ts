@@ -8,6 +8,13 @@ import { IdText } from "../store/index.ts";
 /** A report names no more closed ports of a task. */
 export const mostClosed = 32;
 
+/** Where a mount's writes go: to a local volume, a network volume, a bind-mounted directory, or nowhere that needs protection. */
+export const StorageKind = z.enum(["local", "network", "directory", "disposable"]);
+export type StorageKind = z.infer<typeof StorageKind>;
+
+/** The maximum number of mounts of a service. */
+export const maxMounts = 256;
+
 /** What a node says about one of its tasks. */
 export const TaskReport = z.object({
   /** The task's id. */
@@ -20,6 +27,12 @@ export const TaskReport = z.object({
     .optional(),
   /** Set if the task has not opened its published ports in time. */
   IsUnreachable: z.literal(true).optional(),
+  /** With the state `ready`: the kind of each of the task's mounts, in order. */
+  Storage: listOf(StorageKind, maxMounts).optional(),
+  /** With the state `running`: the image's `VOLUME` paths that have no persistent mount, separated by commas. */
+  UnmountedVolumes: Message.optional(),
+  /** Set if the node has given up on the task, but cannot tell whether its container has stopped. */
+  IsUnconfirmed: z.literal(true).optional(),
 });
 export type TaskReport = z.infer<typeof TaskReport>;
 
@@ -75,3 +88,23 @@ export type LogLine = z.infer<typeof LogLine>;
 
 /** Asks a node for the output of its tasks of a service. */
 export const logsQuestion = question({ name: "logs", body: LogRequest, item: LogLine });
+
+/** A volume as its node reports it. Its options are left out, because they may contain a password. */
+const NodeVolume = z.object({
+  Name: Message,
+  Labels: z.record(z.string(), z.string()),
+  Engine: z.enum(["weft", "docker", "podman"]),
+  /** Whether this engine runs the node's tasks that have an image. */
+  RunsImages: z.boolean(),
+  Kind: StorageKind,
+  IsEmpty: z.boolean(),
+  UsedBy: z.array(Message),
+});
+export type NodeVolume = z.infer<typeof NodeVolume>;
+
+/** Asks a node for its volumes with the given names, or for all. The response as a whole has a size limit. */
+export const volumesQuestion = question({
+  name: "volumes",
+  body: z.object({ names: z.array(z.string()).optional() }),
+  item: NodeVolume,
+});

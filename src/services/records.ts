@@ -6,7 +6,7 @@ import { ClusterTable, type NodeRecords } from "../cluster/index.ts";
 import { deepEqual, type Id, shortId } from "../core/index.ts";
 import { SecretFile } from "../secrets/index.ts";
 import { arrayOf, IdText, mapOf, recordOf } from "../store/index.ts";
-import { ClosedPort, type TaskReport } from "./protocol.ts";
+import { ClosedPort, StorageKind, type TaskReport } from "./protocol.ts";
 
 /** How far the replacement of a service's tasks is. */
 const UpdateProgress = recordOf({
@@ -14,6 +14,8 @@ const UpdateProgress = recordOf({
   message: z.string(),
   /** The service's version with which the update began. Times could not tell the update's tasks, because managers have different clocks. */
   since: z.number(),
+  /** Set if a new task failed: its name, and the service's version at that moment. An automatic rollback keeps it. */
+  failure: recordOf({ task: z.string(), version: z.number() }).optional(),
   /** Time at which this state began, in ms since 1970. */
   changed: z.number(),
 });
@@ -104,8 +106,10 @@ const TaskSpec = recordOf({
   desiredState: z.enum(["running", "shutdown"]),
   /** The task is not scheduled before this time, in ms since 1970. */
   notBefore: z.number(),
-  /** The task that has to end before a node gets this one. */
-  after: IdText.optional(),
+  /** While set, the node prepares the task but must not start it; see manager/handover.ts. */
+  isHeld: z.literal(true).optional(),
+  /** The volumes that are known to be on the task's node. If one is missing, the node rejects the task instead of creating it. */
+  requiredVolumes: arrayOf(z.string()).optional(),
   /** The number of consecutive failures in the slot before this task. */
   failures: z.number(),
   /** Set during an update. The task gets traffic only once it listens on its published ports, except those that were already closed. */
@@ -130,10 +134,18 @@ const TaskStatus = recordOf({
   isUnreachable: z.literal(true).optional(),
   /** The number of reports that changed the message but not the state. */
   remarks: z.number().optional(),
-  /** Set on an orphaned task whose node has said since then that it still runs. */
-  stillRuns: z.literal(true).optional(),
-  /** Set on a task that was orphaned by a manager that heard nobody. If the task still runs, it wins over its successor. */
-  isDoubtful: z.literal(true).optional(),
+  /** When the task entered the state `running`. */
+  runningSince: z.number().optional(),
+  /** As in {@link TaskReport}. */
+  storage: arrayOf(StorageKind).optional(),
+  unmountedVolumes: z.string().optional(),
+  /** Set if the task counts as ended although nobody has seen its container stop. */
+  presumedEnd: recordOf({
+    /** With `manager-isolated`, the manager had lost all nodes at once, so a task that returns wins over its replacement. */
+    cause: z.enum(["node-down", "manager-isolated", "timeout"]),
+    /** Set once the node has reported that the task is still running. */
+    isRefuted: z.literal(true).optional(),
+  }).optional(),
 });
 export type TaskStatus = z.infer<typeof TaskStatus>;
 
@@ -243,12 +255,38 @@ export function hasEnded({ status }: TaskRecord): boolean {
 
 /** Whether a state is one in which a task has ended. */
 export function isTerminal(state: TaskState): boolean {
-  return !["pending", "assigned", "preparing", "starting", "running"].includes(state);
+  return !["pending", "assigned", "preparing", "ready", "starting", "running"].includes(state);
 }
 
 /** Whether a task's node is down, and the task may stay if the node returns with it. */
 export function mayReturn({ spec, status }: TaskRecord): boolean {
   return status.state === "orphaned" && spec.desiredState === "running";
+}
+
+/** Whether a task's node has yet to start its container. */
+export function isBeingPrepared({ status: { state } }: TaskRecord): boolean {
+  return state === "assigned" || state === "preparing" || state === "ready";
+}
+
+/** Whether a task was allowed to start, and its node has not confirmed that it has stopped. */
+export function mayBeRunning(task: TaskRecord): boolean {
+  if (task.node === undefined || task.spec.isHeld) return false;
+  return !hasEnded(task) || task.status.presumedEnd !== undefined;
+}
+
+/** Whether a report proves an end that was only presumed. */
+export function confirmsEnd({ status }: TaskRecord, { State, IsUnconfirmed }: TaskReport): boolean {
+  return status.presumedEnd !== undefined && isTerminal(State) && !IsUnconfirmed;
+}
+
+/** Whether a task has a writable named volume or bind-mounted directory. Known once its node has prepared it. */
+export function isWriter({ status }: TaskRecord): boolean {
+  return status.storage?.some((kind) => kind !== "disposable") === true;
+}
+
+/** Whether a task writes to storage that other nodes may mount too. */
+export function writesSharedStorage({ status }: TaskRecord): boolean {
+  return status.storage?.some((kind) => kind === "network" || kind === "directory") === true;
 }
 
 /** Whether a task could not start, or has ended with an error. */

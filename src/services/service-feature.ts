@@ -14,10 +14,20 @@ import {
   virtualTable,
 } from "./records.ts";
 import { fetchLogin, fetchSecret, reportTasks } from "./routes.ts";
+import { bindingTable, claimTable } from "./storage.ts";
 
 /** What services add to a cluster. The daemon starts the TaskAgent itself, because it also cleans up on a host that has left. */
 export const serviceFeature: ClusterFeature = {
-  tables: [serviceTable, taskTable, templateTable, virtualTable, backendTable, closedPortTable],
+  tables: [
+    serviceTable,
+    taskTable,
+    templateTable,
+    virtualTable,
+    backendTable,
+    closedPortTable,
+    bindingTable,
+    claimTable,
+  ],
   routes: [reportTasks, fetchSecret, fetchLogin],
   leaderJobs: (manager, signal) => [Services.of(manager).orchestratorJob(signal)],
   // A manager that becomes the leader has no time to read all tasks.

@@ -106,10 +106,9 @@ function taskViews(
   };
   const hindrance = (task: TaskRecord) => {
     if (hasEnded(task)) return "";
-    if (task.node === undefined) {
-      if (task.spec.notBefore > manager.clock.now()) return "it waits for the restart delay";
-      return task.spec.after === undefined ? "" : "it waits until the task before it has ended";
-    }
+    if (task.node === undefined)
+      return task.spec.notBefore > manager.clock.now() ? "it waits for the restart delay" : "";
+    if (task.spec.isHeld && task.status.state === "ready") return "waiting for any previous task to stop";
     const status = manager.statusOf(task.node);
     return status.state === "ready" ? "" : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
   };

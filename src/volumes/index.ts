@@ -3,4 +3,4 @@
 // May import: api, runtime, cnm, kernel, store, core.
 
 export { checkVolume } from "./volume-mount.ts";
-export { Volumes } from "./volumes.ts";
+export { Volumes, volumeFilter } from "./volumes.ts";

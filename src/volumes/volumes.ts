@@ -90,18 +90,29 @@ export class Volumes implements VolumeOperations {
   }
 
   volumes(filters: Filters): readonly Volume[] {
-    const passes = filterBy<Volume & { id: string; name: string }>(filters, {
-      name: identityKeys.name,
-      label: ({ Labels }, value) => hasLabel(Labels, value),
-      dangling: {
-        read: (value) => {
-          const isDangling = parseFlag("dangling", value);
-          return ({ UsedBy }) => (UsedBy.length === 0) === isDangling;
-        },
-      },
-    });
     const all = volumeTable.list(this.#init.records).map((volume) => this.#view(volume));
-    return all.filter((volume) => passes({ ...volume, id: volume.Name, name: volume.Name }));
+    return all.filter(volumeFilter(filters));
+  }
+
+  /** Returns the volumes that a container would find. For a plain volume, that depends on its directory and not on its record. */
+  existing(): readonly Volume[] {
+    const { records } = this.#init;
+    const plain = namesIn(this.#folder).filter(
+      (name) => !name.startsWith(removedPrefix) && existsSync(join(this.#folder, name, "_data")),
+    );
+    const known = volumeTable
+      .list(records)
+      .filter((volume) => !isPlain(volume) || plain.includes(volume.Name));
+    const unrecorded = plain
+      .filter((name) => !known.some(({ Name }) => Name === name))
+      .map((Name) => ({ Name, Labels: {}, Options: {}, created: 0 }));
+    return [...known, ...unrecorded].map((volume) => this.#view(volume));
+  }
+
+  /** Checks that a volume with options can be mounted, without creating it. Throws VOLUME_UNAVAILABLE. */
+  async tryMount(volume: VolumeCreate): Promise<void> {
+    const name = `.probe-${randomUUID()}`;
+    await mountVolume(volume, join(this.#mounts, name, "_data")).finally(() => this.#unmount(name));
   }
 
   volume(name: string): Volume {
@@ -184,6 +195,23 @@ export class Volumes implements VolumeOperations {
       UsedBy: [...this.#init.usersOf(volume.Name)],
     };
   }
+}
+
+/** Returns a test for the filters `name`, `label` and `dangling`. Throws INVALID_OPTION. */
+export function volumeFilter(
+  filters: Filters,
+): (volume: Pick<Volume, "Name" | "Labels" | "UsedBy">) => boolean {
+  const passes = filterBy<Pick<Volume, "Labels" | "UsedBy"> & { id: string; name: string }>(filters, {
+    name: identityKeys.name,
+    label: ({ Labels }, value) => hasLabel(Labels, value),
+    dangling: {
+      read: (value) => {
+        const isDangling = parseFlag("dangling", value);
+        return ({ UsedBy }) => (UsedBy.length === 0) === isDangling;
+      },
+    },
+  });
+  return (volume) => passes({ ...volume, id: volume.Name, name: volume.Name });
 }
 
 function isPlain({ Options }: VolumeCreate): boolean {

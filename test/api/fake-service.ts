@@ -301,6 +301,9 @@ export const sampleWebService: Service = {
   Desired: 3,
   VirtualIPs: { app: ["10.0.0.2"] },
   Settled: true,
+  Stable: true,
+  Warnings: [],
+  BoundNodes: {},
   Problems: [],
   ClosedPorts: [],
 };
@@ -446,7 +449,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     configs: () => [sampleConfig],
     config: () => ({ ...sampleConfig, Data: "aGVsbG8=" }),
     removeConfig: async () => {},
-    createService: async () => ({ Id: id, Warnings: [] }),
+    createService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
     services: async () => [sampleWebService],
     service: async () => sampleWebService,
     tasks: async () => [sampleTask],
@@ -458,10 +461,26 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     async *serviceLogs() {
       yield { Task: sampleTask.Name, Node: "east", Time: time, Stream: "stdout", Text: "hello" };
     },
-    updateService: async () => ({ Id: sampleWebService.Id, Warnings: [] }),
-    rollBackService: async () => {},
+    updateService: async () => ({ Id: sampleWebService.Id, Version: sampleWebService.Version, Warnings: [] }),
+    rollBackService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
+    clusterVolumes: async () => [
+      {
+        Node: "node2",
+        Items: [
+          {
+            Name: "data",
+            Labels: {},
+            Engine: "docker",
+            Status: "present",
+            UsedBy: ["db.1.0123456789ab", "db.1.ba9876543210"],
+            BoundTo: ["db.1"],
+          },
+        ],
+      },
+    ],
+    releaseVolume: async () => ({ Node: "node2", Copies: [] }),
     removeService: async () => {},
-    deployStack: async () => [{ Kind: "service", Name: "app_web", Action: "created" }],
+    deployStack: async () => [{ Kind: "service", Name: "app_web", Action: "created", Version: 1 }],
     removeStack: async () => [{ Kind: "service", Name: "app_web", Action: "removed" }],
     engines: async () => [
       { Name: "docker", Socket: "/var/run/docker.sock", Version: "28.5.2", Tested: true, Problems: [] },

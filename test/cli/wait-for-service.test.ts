@@ -5,33 +5,68 @@ import { sampleWebService } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
 const Message = "task web.1 failed";
-const [earlier, Changed] = ["2026-11-21T16:07:06.122Z", sampleWebService.Updated];
-const failed = (reason: string) => `weft: service web exists, but ${reason}: see weft service ps web`;
+const failed = (reason: string) => `weft: service web: ${reason}. See weft service ps web`;
+const update = (
+  State: NonNullable<Service["UpdateStatus"]>["State"],
+  Version: number,
+  FailedVersion?: number,
+) => ({
+  UpdateStatus: { State, Version, FailedVersion, Message: FailedVersion ? Message : "", Changed: "" },
+});
+const broken = { Settled: false, Problems: ["no node fits"] };
 
-/** What the daemon says of the service, and the command's error. */
-const cases: readonly (readonly [string, Partial<Service>, string])[] = [
-  ["without an update", {}, ""],
-  ["whose update is completed", { UpdateStatus: { State: "completed", Message: "", Changed } }, ""],
-  ["whose rollback still runs", { UpdateStatus: { State: "rolling-back", Message, Changed } }, ""],
-  ["whose earlier update has failed", { UpdateStatus: { State: "paused", Message, Changed: earlier } }, ""],
+/** The states that a service goes through after a command has created version 5, and the command's error. */
+const cases: readonly (readonly [string, readonly Partial<Service>[], string])[] = [
+  ["needs no update", [{}], ""],
+  ["completes", [{ ...update("updating", 5), Settled: false }, update("completed", 5)], ""],
+  ["follows a failed update", [update("paused", 4, 4)], ""],
+  ["changes nothing after a rollback", [update("rolled-back", 5, 4)], ""],
+  ["is not visible yet", [{ Version: 4, ...broken }, {}], ""],
+  ["completes after a later scaling", [{ Version: 6, ...update("completed", 5) }], ""],
   [
-    "whose update is paused",
-    { UpdateStatus: { State: "paused", Message, Changed } },
-    `${failed(`its update is paused: ${Message}`)}, or undo it by weft service rollback web\n`,
+    "pauses",
+    [update("paused", 5, 5)],
+    `${failed(`update paused: ${Message}`)}, or undo the update with weft service rollback web\n`,
   ],
   [
-    "whose update is rolled back",
-    { UpdateStatus: { State: "rolled-back", Message, Changed }, Problems: ["no node fits"] },
-    `${failed(`its update is rolled-back: ${Message}`)}\n`,
+    "is rolled back",
+    [
+      { Version: 6, ...update("rolling-back", 6, 5) },
+      { Version: 6, ...update("rolled-back", 6, 5) },
+    ],
+    `${failed(`update rolled back: ${Message}`)}\n`,
   ],
-  ["whose tasks cannot start", { Settled: false, Problems: ["no node fits"] }, `${failed("no node fits")}\n`],
+  [
+    "continues past a failure",
+    [{ Version: 6, ...update("completed", 5, 6) }],
+    `${failed(`update completed with failures: ${Message}`)}\n`,
+  ],
+  [
+    "is superseded",
+    [{ Version: 6, ...update("completed", 6) }],
+    `${failed("version 6 superseded this change")}\n`,
+  ],
+  ["cannot be scheduled", [broken], `${failed("no node fits")}\n`],
+  [
+    "starts a task that exits immediately",
+    [{ Stable: false }, { ...broken, FailedTask: "web.1" }],
+    `Last log lines of web.1:\n  hello\n${failed("no node fits")}\n`,
+  ],
 ];
 
-for (const [what, fields, error] of cases)
-  test(`the wait for a service ${what} ${error === "" ? "reports no failure" : "fails"}`, async () => {
-    const service = async () => ({ ...sampleWebService, ...fields });
-    const { status, stderr } = await weft(["service", "scale", "-q", "web=2"], { service: { service } });
-    assert.deepEqual([status, stderr], [error === "" ? 0 : 1, error]);
+for (const [what, states, error] of cases)
+  test(`a change that ${what} ${error === "" ? "succeeds" : "fails"}`, async () => {
+    const remaining = [{}, ...states];
+    const service = async () => ({
+      ...sampleWebService,
+      Version: 5,
+      ...(remaining.shift() ?? assert.fail()),
+    });
+    const updateService = async () => ({ Id: sampleWebService.Id, Version: 5, Warnings: [] });
+    const { status, stderr } = await weft(["service", "scale", "-q", "web=2"], {
+      service: { service, updateService },
+    });
+    assert.deepEqual([status, stderr, remaining], [error === "" ? 0 : 1, error, []]);
   });
 
 test("a command waits for each of its services, and then warns of their problems and closed ports", async () => {

@@ -184,10 +184,7 @@ clusterTest("a service that cannot work says why", async ({ nodes: [one, two] })
   assert.match(await two.refusal(...create, "--rootfs", "/", "true"), /run this command on a manager/);
   assert.match(await one.refusal(...create, "--cap-add", "FLY", "--rootfs", "/", "true"), /FLY/);
   assert.match(await one.refusal("service", "ps", "web"), /service web not found/);
-  assert.match(
-    await one.refusal(...create, "--rootfs", "/", "no-such-program"),
-    /service web exists, but .* not found/,
-  );
+  assert.match(await one.refusal(...create, "--rootfs", "/", "no-such-program"), /service web: .* not found/);
   assert.match(await one.refusal("service", "scale", "web=-1"), /a count of 0 or more/);
   assert.match(await one.refusal("service", "scale", "web=1000000"), /at most 10000, not 1000000/);
   assert.match(

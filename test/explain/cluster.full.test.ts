@@ -205,7 +205,7 @@ labTest(
     ]);
     assert.match(
       update.stderr,
-      /its update is rolled-back: task web\.1\.\w+ failed: it listens on 127\.0\.0\.1:80 only/,
+      /update rolled back: task web\.1\.\w+ failed: it listens on 127\.0\.0\.1:80 only/,
     );
     assert.match(
       other.stderr,

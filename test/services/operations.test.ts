@@ -192,7 +192,7 @@ test("tasks are listed by service and slot with the newest first, and a waiting 
     `${Service}.${Slot} ${DesiredState} ${Message}`.trimEnd(),
   );
   assert.deepEqual(rows, [
-    "db.1 running it waits until the task before it has ended",
+    "db.1 running waiting for any previous task to stop",
     "db.1 shutdown",
     "web.1 running",
     "web.2 running",
@@ -251,7 +251,7 @@ test("a client that follows a service gets its tasks once, then only those that 
   const { scene, services, during } = await twoHosts();
   await during(services.createService(specOf("web", "front", { Replicas: 3 })));
   await during(services.createService(specOf("other")));
-  await scene.pass(3);
+  await scene.pass(8);
   const lines: string[] = [];
   const read = async () => {
     for await (const { Services, Tasks, Forgotten } of services.serviceProgress(["web"], signal))

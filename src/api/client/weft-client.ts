@@ -281,6 +281,19 @@ export class WeftClient extends BaseClient {
   readonly pruneVolumes = (query?: {
     readonly filters?: api.Filters | undefined;
   }): Promise<api.VolumeRemoval> => this.json("POST", "/v1/volumes/prune", { query });
+  /** Lists the volumes of every node, including those of Docker and Podman. */
+  readonly clusterVolumes = (query?: {
+    readonly filters?: api.Filters | undefined;
+  }): Promise<readonly api.NodeVolumes[]> => this.json("GET", "/v1/cluster/volumes", { query });
+  /** Lets the tasks that are bound to a volume run on other nodes. Moves and deletes no data. */
+  readonly releaseVolume = (
+    volume: string,
+    query?: {
+      /** Required if the volume is bound on several nodes. */
+      readonly node?: string | undefined;
+    },
+  ): Promise<api.VolumeRelease> =>
+    this.json("POST", "/v1/cluster/volumes/{volume}/release", { reference: volume, query });
   /** Creates a cluster with this host as its first manager. */
   readonly initCluster = (body: z.input<typeof api.ClusterInit>): Promise<api.ClusterMembership> =>
     this.json("POST", "/v1/cluster/init", { body });
@@ -358,7 +371,7 @@ export class WeftClient extends BaseClient {
   readonly removeConfig = (config: string): Promise<void> =>
     this.json("DELETE", "/v1/configs/{config}", { reference: config });
   /** Creates a service. Its tasks start soon after. */
-  readonly createService = (body: z.input<typeof api.ServiceRequest>): Promise<api.Created> =>
+  readonly createService = (body: z.input<typeof api.ServiceRequest>): Promise<api.ServiceChange> =>
     this.json("POST", "/v1/services", { body });
   /** Lists the services. */
   readonly services = (query?: {
@@ -399,10 +412,10 @@ export class WeftClient extends BaseClient {
       /** The version that the change is based on. */
       readonly version: number;
     },
-  ): Promise<api.Created> =>
+  ): Promise<api.ServiceChange> =>
     this.json("POST", "/v1/services/{service}/update", { reference: service, body, query });
   /** Gives a service the configuration back that it had before the last change. */
-  readonly rollBackService = (service: string): Promise<void> =>
+  readonly rollBackService = (service: string): Promise<api.ServiceChange> =>
     this.json("POST", "/v1/services/{service}/rollback", { reference: service });
   /** Removes a service. Its tasks end soon after. */
   readonly removeService = (service: string): Promise<void> =>

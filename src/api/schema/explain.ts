@@ -3,6 +3,7 @@ import { Engine } from "./engine.ts";
 import { Time } from "./fields.ts";
 import { Finding } from "./host.ts";
 import { SandboxSummary } from "./sandbox.ts";
+import { ClusterVolume } from "./volume.ts";
 
 const Count = z.number().min(0).optional();
 
@@ -64,5 +65,7 @@ export const NodeEngines = nodeList(Engine, "NodeEngines");
 export type NodeEngines = z.infer<typeof NodeEngines>;
 export const NodeSandboxes = nodeList(SandboxSummary, "NodeSandboxes");
 export type NodeSandboxes = z.infer<typeof NodeSandboxes>;
+export const NodeVolumes = nodeList(ClusterVolume, "NodeVolumes");
+export type NodeVolumes = z.infer<typeof NodeVolumes>;
 export const NodeStats = nodeList(SandboxStats, "NodeStats");
 export type NodeStats = z.infer<typeof NodeStats>;

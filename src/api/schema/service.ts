@@ -115,6 +115,10 @@ export const ServiceSpec = z
     }),
     MaxReplicasPerNode: z.number().int().min(0).default(0).meta({ description: "0 means no limit." }),
     Reservations: Reservations.prefault({}),
+    Failover: z.enum(["auto", "manual"]).optional().meta({
+      description:
+        "Whether to replace tasks on an unreachable host, where they may still be running. Default: manual for a single replica with a writable network volume, otherwise auto.",
+    }),
     Restart: z
       .strictObject({
         Condition: z.enum(["any", "on-failure", "none"]).default("any"),
@@ -144,6 +148,15 @@ const UpdateStatus = z
     State: z.enum(["updating", "paused", "completed", "rolling-back", "rolled-back"]),
     Message: z.string(),
     Changed: Time,
+    Version: z
+      .number()
+      .int()
+      .meta({ description: "The service version that started this update or rollback." }),
+    FailedVersion: z
+      .number()
+      .int()
+      .optional()
+      .meta({ description: "The service version at which a new task failed, if one did." }),
   })
   .meta({ id: "UpdateStatus" });
 
@@ -161,7 +174,21 @@ export const Service = z
       .record(z.string(), z.array(z.string()))
       .meta({ description: "By the names of the networks." }),
     Settled: z.boolean().meta({ description: "Whether the last change has reached all tasks." }),
+    Stable: z.boolean().meta({ description: "Whether every running task has outlasted the monitor period." }),
     Problems: z.array(z.string()).meta({ description: "Why tasks are missing." }),
+    FailedTask: z.string().optional().meta({
+      description: "The name of the task that most recently exited or failed, if it explains a problem.",
+    }),
+    Warnings: z
+      .array(z.string())
+      .meta({ description: "Data that the running tasks will lose when they are replaced." }),
+    BoundNodes: z
+      .record(z.string(), z.array(z.string()))
+      .meta({ description: "The volumes that tie its tasks to a node, by node ID." }),
+    CrowdedNode: z
+      .string()
+      .optional()
+      .meta({ description: "The node that runs all replicas, if other nodes could run some." }),
     ClosedPorts: z
       .array(z.string())
       .meta({ description: "Why published ports are closed on some nodes, or in some tasks." }),
@@ -170,12 +197,19 @@ export const Service = z
   .meta({ id: "Service" });
 export type Service = z.infer<typeof Service>;
 
+/** The response to a change of a service. Compare `Version` with the service's `UpdateStatus` to follow this particular change. */
+export const ServiceChange = z
+  .strictObject({ Id: z.string(), Version: z.number().int(), Warnings: z.array(z.string()) })
+  .meta({ id: "ServiceChange" });
+export type ServiceChange = z.infer<typeof ServiceChange>;
+
 /** The state of a task. The words are those of Docker's swarm, which has some more. */
 export const TaskState = z
   .enum([
     "pending",
     "assigned",
     "preparing",
+    "ready",
     "starting",
     "running",
     "complete",
@@ -187,7 +221,7 @@ export const TaskState = z
   .meta({
     id: "TaskState",
     description:
-      "pending: no node has it yet; starting: it runs, but is not healthy yet; complete: its command ended with status 0; rejected: its node could not start it; shutdown: it was stopped; orphaned: its node is gone.",
+      "pending: no node has it yet; ready: its node has prepared it and is waiting to start it; starting: it runs, but is not healthy yet; complete: its command ended with status 0; rejected: its node could not start it; shutdown: it was stopped; orphaned: its node is gone.",
   });
 export type TaskState = z.infer<typeof TaskState>;
 

@@ -35,6 +35,11 @@ export const StackChange = z
     Kind: z.enum(["network", "secret", "config", "policy", "service"]),
     Name: z.string(),
     Action: z.enum(["created", "updated", "unchanged", "removed"]),
+    Version: z
+      .number()
+      .int()
+      .optional()
+      .meta({ description: "A deployed service's version after the request." }),
     Warnings: z.array(z.string()).optional(),
   })
   .meta({ id: "StackChange" });

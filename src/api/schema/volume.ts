@@ -28,3 +28,27 @@ export const VolumeRemoval = z
   .strictObject({ VolumesDeleted: z.array(z.string()) })
   .meta({ id: "VolumeRemoval" });
 export type VolumeRemoval = z.infer<typeof VolumeRemoval>;
+
+/** A volume on a node of the cluster. */
+export const ClusterVolume = z
+  .strictObject({
+    Name: z.string(),
+    Labels: StringMap,
+    Engine: z.string().meta({ description: "weft, docker or podman. Empty unless the volume is present." }),
+    Status: z
+      .enum(["present", "missing", "unknown"])
+      .meta({ description: "A bound volume is listed even if its node has lost it or does not respond." }),
+    UsedBy: z.array(z.string()).meta({ description: "The containers that mount it, running or not." }),
+    BoundTo: z.array(z.string()).meta({ description: "The slots that it keeps on this node, such as db.1." }),
+  })
+  .meta({ id: "ClusterVolume" });
+export type ClusterVolume = z.infer<typeof ClusterVolume>;
+
+/** The result of releasing a volume's binding. */
+export const VolumeRelease = z
+  .strictObject({
+    Node: z.string().meta({ description: "The node that the volume was bound to." }),
+    Copies: z.array(z.string()).meta({ description: "The other nodes that have a volume with this name." }),
+  })
+  .meta({ id: "VolumeRelease" });
+export type VolumeRelease = z.infer<typeof VolumeRelease>;

@@ -47,7 +47,9 @@ export function serviceFindings({
   Problems,
   ClosedPorts,
   UpdateStatus,
+  CrowdedNode,
 }: {
+  readonly CrowdedNode?: string | undefined;
   readonly Spec: Pick<Service["Spec"], "Name">;
   readonly Problems: readonly string[];
   readonly ClosedPorts: readonly string[];
@@ -60,6 +62,12 @@ export function serviceFindings({
       Found: all.length > 1 ? `${first} (and ${all.length - 1} more)` : first,
       Advice,
     }));
+  const crowding: Finding = {
+    Check: `service ${Name}`,
+    Level: "warning",
+    Found: `all replicas run on node ${CrowdedNode}, although other nodes could run some`,
+    Advice: `spread them with weft service update --force ${Name}`,
+  };
   return [
     ...problem(
       UpdateStatus?.State === "paused" ? [`its update is paused: ${UpdateStatus.Message}`] : [],
@@ -67,6 +75,7 @@ export function serviceFindings({
     ),
     ...problem(Problems, `see weft service ps ${Name} and weft service logs ${Name}`),
     ...problem(ClosedPorts, portAdvice(ClosedPorts[0] ?? "")),
+    ...(CrowdedNode === undefined ? [] : [crowding]),
   ];
 }
 

@@ -152,8 +152,13 @@ function updateCommand(command: Command, context: CliContext): void {
     .action(async (node: string, changes: FieldsOf<typeof updateOptions>) => {
       if (Object.keys(changes).every((field) => field === "Force"))
         throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
+      const stranded =
+        changes.Availability === "drain"
+          ? await strandedServices(context, node, "the node is active again")
+          : [];
       await context.client.updateNode(node, changes);
       await context.print(`${node}\n`);
+      await context.printWarnings(stranded);
       if (changes.Role !== undefined) await warnOfQuorum(context);
     });
 }
@@ -178,8 +183,28 @@ function removeCommand(command: Command, context: CliContext): void {
     .option("-f, --force", "Remove also nodes that are not down, and needed relays")
     .action(async (names: readonly string[], { force = false }: { readonly force?: boolean }) => {
       await context.forEach(names, async (name) => {
+        const stranded = await strandedServices(
+          context,
+          name,
+          "you restore the data on another node and run weft volume release",
+        );
         await context.client.removeNode(name, { force });
         await context.print(`${name}\n`);
+        await context.printWarnings(stranded);
       });
     });
+}
+
+/** Returns a warning for each service with tasks that cannot leave a node, because their data is there. */
+async function strandedServices(
+  { client }: CliContext,
+  node: string,
+  remedy: string,
+): Promise<readonly string[]> {
+  const { Id, Hostname } = await client.node(node);
+  return (await client.services()).flatMap(({ Spec, BoundNodes: { [Id]: volumes } }) =>
+    volumes === undefined
+      ? []
+      : `service ${Spec.Name} is stranded: volume ${volumes.join(", ")} is on ${Hostname}, so its tasks there stay down until ${remedy}`,
+  );
 }

@@ -28,7 +28,7 @@ import { imageAndCommand, withRootfsAdvice } from "./image-or-program.ts";
 import { printObjects } from "./inspect.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
-import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
+import { addWaitOptions, type Change, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
 /** `weft service …`. */
 export function serviceCommand(command: WeftCommand, context: CliContext): void {
@@ -74,13 +74,13 @@ function createCommand(command: Command, context: CliContext): void {
           : text;
       try {
         const Registries = await registryAccess(context, [Image], given);
-        const { Id, Warnings } = await context.client.createService({ ...spec, Registries });
+        const { Id, Version, Warnings } = await context.client.createService({ ...spec, Registries });
         // A command that waits learns whether the nodes can pull the image.
         await context.printCreated({
           Id,
           Warnings: given.detach ? await Promise.all(Warnings.map(explain)) : Warnings,
         });
-        await waitForServices(context, [Name], given);
+        await waitForServices(context, [{ name: Name, version: Version }], given);
       } catch (cause) {
         if (!(cause instanceof ExitError) && !isWeftError(cause, "INVALID_NAME")) throw cause;
         throw new ExitError(1, await explain(messageOf(cause)), { cause });
@@ -151,7 +151,10 @@ function tasksCommand(command: Command, context: CliContext): void {
       const render = listingRenderer(taskListing, options);
       const filters = withFilter(options, "service", names);
       await context.print(render(await context.client.clusterTasks({ filters }), context.environment.now()));
-      for (const name of names) await context.printWarnings((await context.client.service(name)).ClosedPorts);
+      for (const name of names) {
+        const { ClosedPorts, Warnings } = await context.client.service(name);
+        await context.printWarnings([...ClosedPorts, ...Warnings]);
+      }
     });
 }
 
@@ -172,19 +175,22 @@ function scaleCommand(command: Command, context: CliContext): void {
       const wrong = texts.find((text) => !/^[^=]+=\d+$/.test(text));
       if (wrong !== undefined)
         throw new UsageError(`invalid ${wrong}: it should be SERVICE=COUNT, with a count of 0 or more`);
+      const changes: Change[] = [];
       await context.forEach(texts, async (text) => {
         const [name, number] = splitAtEquals(text);
         const { Spec, Version } = await context.client.service(name);
         if (Spec.Mode === "global")
           throw new UsageError(`service ${name} has mode global: it has one task on each node`);
-        await context.client.updateService(name, { ...Spec, Replicas: Number(number) }, { version: Version });
+        const scaled = await context.client.updateService(
+          name,
+          { ...Spec, Replicas: Number(number) },
+          { version: Version },
+        );
+        changes.push({ name, version: scaled.Version });
+        await context.printWarnings(scaled.Warnings);
         await context.print(`${name}\n`);
       });
-      await waitForServices(
-        context,
-        texts.map((text) => splitAtEquals(text)[0]),
-        options,
-      );
+      await waitForServices(context, changes, options);
     });
 }
 
@@ -206,31 +212,29 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
         throw new UsageError("conflicting options: --rollback cannot be combined with other changes");
       if (!rollback && !hasChanges)
         throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
-      if (rollback) await context.client.rollBackService(name);
-      else {
-        const { Spec, Version } = await context.client.service(name);
-        const spec = changedSpec(Spec, args, changes);
-        // Another host could name any registry in its answer, and would get the user's login there.
-        const isTrusted = !context.isRemote || given.Image !== undefined || given.withRegistryAuth === true;
-        const Registries = await registryAccess(
-          context,
-          isTrusted ? [spec.Sandbox?.Command?.Image] : [],
-          given,
-        );
-        const { Warnings } = await context.client.updateService(
-          name,
-          { ...spec, Registries },
-          { version: Version },
-        );
-        await context.printWarnings(Warnings);
-        const { Image } = Spec.Sandbox.Command;
-        if (Image !== undefined && given.Image === Image && spec.ForceUpdate === Spec.ForceUpdate)
-          await context.printWarnings([
-            `service ${name} has the image ${Image} already: if the nodes have a new image with this name, add --force`,
-          ]);
-      }
+      if (rollback) return rollBack(context, name, given);
+      const { Spec, Version } = await context.client.service(name);
+      const spec = changedSpec(Spec, args, changes);
+      // Another host could name any registry in its answer, and would get the user's login there.
+      const isTrusted = !context.isRemote || given.Image !== undefined || given.withRegistryAuth === true;
+      const Registries = await registryAccess(
+        context,
+        isTrusted ? [spec.Sandbox?.Command?.Image] : [],
+        given,
+      );
+      const { Warnings, Version: version } = await context.client.updateService(
+        name,
+        { ...spec, Registries },
+        { version: Version },
+      );
+      await context.printWarnings(Warnings);
+      const { Image } = Spec.Sandbox.Command;
+      if (Image !== undefined && given.Image === Image && spec.ForceUpdate === Spec.ForceUpdate)
+        await context.printWarnings([
+          `service ${name} has the image ${Image} already: if the nodes have a new image with this name, add --force`,
+        ]);
       await context.print(`${name}\n`);
-      await waitForServices(context, [name], given);
+      await waitForServices(context, [{ name, version }], given);
     },
   );
 }
@@ -244,11 +248,13 @@ function rollBackCommand(command: Command, context: CliContext): void {
   addWaitOptions(command)
     .description("Undo the last change of a service")
     .argument("<service>", "Name or ID")
-    .action(async (name: string, options: WaitOptions) => {
-      await context.client.rollBackService(name);
-      await context.print(`${name}\n`);
-      await waitForServices(context, [name], options);
-    });
+    .action((name: string, options: WaitOptions) => rollBack(context, name, options));
+}
+
+async function rollBack(context: CliContext, name: string, options: WaitOptions): Promise<void> {
+  const { Version: version } = await context.client.rollBackService(name);
+  await context.print(`${name}\n`);
+  await waitForServices(context, [{ name, version }], options);
 }
 
 function logsCommand(command: Command, context: CliContext): void {

@@ -64,7 +64,9 @@ function deployCommand(command: Command, context: CliContext): void {
       await printChanges(context, changes, places);
       await waitForServices(
         context,
-        spec.Services.map(({ Name }) => Name),
+        changes.flatMap(({ Name, Version }) =>
+          Version === undefined ? [] : { name: Name, version: Version },
+        ),
         options,
       );
     });

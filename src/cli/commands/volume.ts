@@ -1,5 +1,6 @@
 import { type Command, Option } from "commander";
-import type { Filters, Volume } from "../../api/index.ts";
+import type { ClusterVolume, Filters, Volume } from "../../api/index.ts";
+import { shortTaskName } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
@@ -12,6 +13,7 @@ import {
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { collectFilters, collectPairs, collectWords } from "../weft-command.ts";
+import { allNodesOption, itemsOf, refuseIncomplete, withNodeColumn } from "./all-nodes.ts";
 import { printObjects } from "./inspect.ts";
 
 /** `weft volume …`. */
@@ -21,6 +23,7 @@ export function volumeCommand(command: Command, context: CliContext): void {
   inspectCommand(command.command("inspect"), context);
   removeCommand(command.command("rm").alias("remove"), context);
   pruneCommand(command.command("prune"), context);
+  releaseCommand(command.command("release"), context);
 }
 
 interface CreateOptions {
@@ -61,10 +64,34 @@ const listing: Listing<Volume> = {
   id: ({ Name }) => Name,
 };
 
+const clusterListing = withNodeColumn<ClusterVolume>({
+  columns: [
+    { name: "Name", header: "VOLUME NAME", value: ({ Name }) => Name },
+    { name: "Engine", header: "ENGINE", value: ({ Engine }) => Engine },
+    { name: "Status", header: "STATUS", value: ({ Status }) => Status },
+    { name: "BoundTo", header: "BOUND TO", value: ({ BoundTo }) => BoundTo.join(",") },
+    {
+      name: "UsedBy",
+      header: "USED BY",
+      value: ({ UsedBy }) => [...new Set(UsedBy.map(shortTaskName))].join(","),
+    },
+    { name: "Labels", header: "LABELS", value: ({ Labels }) => labelsText(Labels) },
+  ],
+  shown: ["Name", "Engine", "Status", "BoundTo", "UsedBy"],
+  id: ({ Name }) => Name,
+});
+
 function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "name, label or dangling")
     .description("List this host's volumes")
-    .action(async (options: ListingOptions) => {
+    .option(...allNodesOption)
+    .action(async (options: ListingOptions & { readonly allNodes?: boolean }) => {
+      if (options.allNodes === true) {
+        const render = listingRenderer(clusterListing, options);
+        const lists = await context.client.clusterVolumes({ filters: options.filter });
+        await context.print(render(itemsOf(lists), context.environment.now()));
+        return refuseIncomplete(context, lists);
+      }
       const render = listingRenderer(listing, options);
       await context.print(
         render(await context.client.volumes({ filters: options.filter }), context.environment.now()),
@@ -92,6 +119,23 @@ function removeCommand(command: Command, context: CliContext): void {
           if (!force || !isWeftError(error, "VOLUME_NOT_FOUND")) throw error;
         });
         await context.print(`${name}\n`);
+      }),
+    );
+}
+
+function releaseCommand(command: Command, context: CliContext): void {
+  command
+    .description("Let services leave the node that has their volume; no data is moved or deleted")
+    .argument("<volume...>", "Names")
+    .option("--node <node>", "Node to release, if the volume is bound to several")
+    .action((names: readonly string[], { node }: { readonly node?: string }) =>
+      context.forEach(names, async (name) => {
+        const { Node, Copies } = await context.client.releaseVolume(name, { node });
+        const outcome =
+          Copies.length === 0
+            ? "Tasks on other nodes will start with an empty volume"
+            : `It also exists on ${Copies.join(", ")}`;
+        await context.print(`Released volume ${name} from ${Node}. ${outcome}.\n`);
       }),
     );
 }

@@ -1,8 +1,9 @@
 import type { Command } from "commander";
 import type { Service, Task } from "../../api/index.ts";
 import { hasEnded } from "../../api/status/index.ts";
-import type { CliContext } from "../context.ts";
+import { type CliContext, write } from "../context.ts";
 import { ExitError } from "../failures.ts";
+import { printable } from "../text/printable.ts";
 import { Progress, type ProgressRow } from "../text/progress.ts";
 
 /** The options of commands that wait for a service's tasks. */
@@ -18,34 +19,59 @@ export function addWaitOptions(command: Command): Command {
     .option("-q, --quiet", "Show no progress while waiting");
 }
 
-/**
- * Waits until the last change of each service has reached its tasks, and shows the tasks meanwhile. Prints what keeps a service from
- * settling, and throws ExitError then.
- */
+/** A change that a command has made. */
+export interface Change {
+  readonly name: string;
+  /** The service's version after the change. */
+  readonly version: number;
+}
+
+/** How a change has turned out so far. `task` names a task whose output may explain the failure. */
+type Outcome =
+  | { readonly state: "pending" | "done" }
+  | { readonly state: "failed"; readonly message: string; readonly task?: string | undefined };
+
+/** How many lines of a failed task's output are printed. */
+const logLines = 10;
+
+/** Shows progress until each change has reached its tasks and these have stayed up. Throws ExitError with the reason if one fails. */
 export async function waitForServices(
   context: CliContext,
-  names: readonly string[],
+  changes: readonly Change[],
   { detach = false, quiet = false }: WaitOptions,
 ): Promise<void> {
-  if (detach || names.length === 0) return;
+  if (detach || changes.length === 0) return;
   const showProgress = quiet ? async () => {} : progressOf(context);
-  const warnings: string[] = []; // they would disturb the progress on a terminal
-  let settled = 0;
-  for await (const { services, tasks } of follow(context, names)) {
-    for (const service of services.slice(settled)) {
-      await showProgress(service, tasks);
-      const failure = failureOf(service);
-      if (failure !== undefined) {
-        await context.printWarnings(warnings);
-        throw new ExitError(1, failure);
-      }
-      if (!service.Settled) break;
-      warnings.push(...service.Problems, ...service.ClosedPorts);
-      settled++;
-    }
-    if (settled === names.length) break;
+  for await (const { services, tasks } of follow(
+    context,
+    changes.map(({ name }) => name),
+  )) {
+    const outcomes = services.map((service, at) => outcomeOf(service, changes[at]?.version ?? 0));
+    const at = outcomes.findIndex(({ state }) => state !== "done");
+    const [service, outcome] = [services.at(at), outcomes[at]];
+    if (service !== undefined) await showProgress(service, tasks);
+    if (outcome?.state === "pending") continue;
+
+    const done = services.filter((_, index) => outcomes[index]?.state === "done");
+    await context.printWarnings(
+      done.flatMap((one) => [...one.Problems, ...one.ClosedPorts, ...one.Warnings]),
+    );
+    if (outcome?.state !== "failed") return;
+    if (outcome.task !== undefined) await printLastLogLines(context, outcome.task);
+    throw new ExitError(1, outcome.message);
   }
-  await context.printWarnings(warnings);
+}
+
+async function printLastLogLines({ client, environment }: CliContext, task: string): Promise<void> {
+  const lines: string[] = [];
+  try {
+    for await (const { Text } of client.serviceLogs(task, { tail: logLines }))
+      if (lines.push(`  ${printable(Text)}\n`) >= logLines) break;
+  } catch {
+    // The task may be gone already, and the failure matters more than its logs.
+  }
+  if (lines.length > 0)
+    await write(environment.stderr, `Last log lines of ${printable(task)}:\n${lines.join("")}`);
 }
 
 /** Yields services with all their tasks after each change. If the daemon ends the stream, the next request gets the reason. */
@@ -67,24 +93,39 @@ function inListOrder(a: Task, b: Task): number {
   );
 }
 
-/** Says why it is no use to wait for a service. The problems of a settled service are only warnings. */
-function failureOf(service: Service): string | undefined {
-  const { Settled, Problems, UpdateStatus, Spec } = service;
-  const reason = failureOfLastChange(service) ?? (Settled ? undefined : Problems[0]);
-  if (reason === undefined) return undefined;
-  const undo = UpdateStatus?.State === "paused" ? `, or undo it by weft service rollback ${Spec.Name}` : "";
-  return `service ${Spec.Name} exists, but ${reason}: see weft service ps ${Spec.Name}${undo}`;
-}
+/** Decides the outcome of the change that gave a service `version`. The problems of a settled service are only warnings. */
+function outcomeOf(service: Service, version: number): Outcome {
+  const {
+    Settled,
+    Stable,
+    Problems,
+    UpdateStatus: update,
+    Spec: { Name },
+  } = service;
+  const failed = (reason: string, task?: string): Outcome => {
+    const undo = update?.State === "paused" ? `, or undo the update with weft service rollback ${Name}` : "";
+    return {
+      state: "failed",
+      message: `service ${Name}: ${reason}. See weft service ps ${Name}${undo}`,
+      task,
+    };
+  };
+  if (service.Version < version) return { state: "pending" };
 
-/** Returns how the last change of a service has failed. Undefined if it has not failed, or if its rollback still runs. */
-function failureOfLastChange({ UpdateStatus, Updated }: Service): string | undefined {
-  if (UpdateStatus === undefined) return undefined;
-  const { State, Message, Changed } = UpdateStatus;
-  if (Message === "") return undefined; // only a failed task gives an update a message
-  if (State === "rolling-back") return undefined;
-  // A change that replaces no task, such as `weft service scale`, keeps the status of the update before it.
-  const isOfEarlierChange = Date.parse(Changed) < Date.parse(Updated);
-  return isOfEarlierChange ? undefined : `its update is ${State}: ${Message}`;
+  // Later changes that replace no tasks, such as scaling, do not interrupt an update.
+  const isCurrent = service.Version === version || update?.Version === version;
+  const failedVersion = update?.FailedVersion ?? 0;
+  if (update !== undefined && (failedVersion === version || (isCurrent && failedVersion > version))) {
+    if (update.State === "rolling-back" && Problems.length === 0) return { state: "pending" };
+    const result = update.State === "completed" ? "completed with failures" : update.State.replace("-", " ");
+    return failed(`update ${result}: ${update.Message}`, service.FailedTask);
+  }
+  if (!isCurrent)
+    return failed(
+      `version ${service.Version} superseded this change${update?.Message ? ` (${update.Message})` : ""}`,
+    );
+  if (!Settled && Problems[0] !== undefined) return failed(Problems[0], service.FailedTask);
+  return { state: Settled && Stable ? "done" : "pending" };
 }
 
 /** Returns a function that shows the tasks of all services, and sums up the service for which the command waits. */
@@ -111,8 +152,8 @@ function rowOf(task: Task): ProgressRow {
   return [task.Name, task.Node, isStopping ? "stopping" : task.State, task.Message && `(${task.Message})`];
 }
 
-function summaryOf({ Spec, Running, Desired, UpdateStatus }: Service): string {
+function summaryOf({ Settled, Stable, Spec, Running, Desired, UpdateStatus }: Service): string {
   const state = UpdateStatus?.State;
   const update = state === "updating" || state === "rolling-back" ? `, ${state}` : "";
-  return `service ${Spec.Name}: ${Running} of ${Desired} tasks run${update}`;
+  return `service ${Spec.Name}: ${Running} of ${Desired} tasks run${update}${Settled && !Stable ? ", verifying that they stay up" : ""}`;
 }

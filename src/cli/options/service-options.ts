@@ -61,6 +61,7 @@ export const serviceOptions = {
     help: "Choose a virtual IP in one of the networks ('' for none)",
     parse: (value: string, former: string[] = []) => (value === "" ? [] : [...former, value]),
   },
+  Failover: choice("--failover <mode>", "Replace the tasks of an unreachable host", ["auto", "manual"]),
   Balance: choice("--balance <method>", "How to choose a task", ["round-robin", "client"]),
 } satisfies Partial<OptionsFor<ServiceSpecInput>>;
 

@@ -13,6 +13,8 @@ const NodeStatus = recordOf({
   reason: z.string(),
   /** Set if the manager heard nobody at that time. Then the manager itself may have been cut off. */
   isDoubtful: z.literal(true).optional(),
+  /** Set if the node is down because its whole host stopped responding, not just its daemon. */
+  isUnreachable: z.literal(true).optional(),
 });
 export type NodeStatus = z.infer<typeof NodeStatus>;
 

@@ -180,7 +180,9 @@ export class NodeWatch {
     if (!isOverdue(excused)) return undefined;
     const hasMissedProbe = sent > Math.max(heard, answered);
     if (isOverdue(answered))
-      return hasMissedProbe ? { state: "down", reason: "its host does not answer" } : undefined;
+      return hasMissedProbe
+        ? { state: "down", reason: "its host does not answer", isUnreachable: true }
+        : undefined;
     // Nobody has started a crashed daemon again, so nobody will look after its tasks.
     // A daemon that fell silent while this manager could not hear may have said goodbye in vain.
     // The time counts from the first refusal: the daemon may have run until then, behind a cut.

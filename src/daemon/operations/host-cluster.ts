@@ -41,6 +41,7 @@ import {
   wireguardFindings,
 } from "../../explain/index.ts";
 import { formatSocketAddress } from "../../ports/index.ts";
+import { refuseRemovalWithWriters } from "../../services/index.ts";
 
 /** The operations on the cluster of this host. Most of them need a manager, as in Docker. */
 export class HostCluster implements ClusterOperations {
@@ -263,6 +264,7 @@ export class HostCluster implements ClusterOperations {
     if (id === this.#node.member?.node)
       throw new WeftError("NODE_IN_USE", `node ${hostname} is this host: use weft cluster leave`);
     const { state } = this.#node.manager.statusOf(id);
+    if (!force) refuseRemovalWithWriters(this.#node.manager.store, { id, hostname });
     if (!force && state !== "down")
       throw new WeftError(
         "NODE_IN_USE",

@@ -24,9 +24,10 @@ export async function checkTraffic({
   const services = node.isManager ? Services.of(node.manager).status() : [];
   return [
     ...lossFindings(node.records, prober.losses()),
-    ...services.flatMap(({ spec, problems, closedPorts, update }) =>
+    ...services.flatMap(({ spec, problems, closedPorts, update, crowdedNode }) =>
       serviceFindings({
         Spec: spec,
+        CrowdedNode: crowdedNode,
         Problems: problems,
         ClosedPorts: closedPorts,
         UpdateStatus: update && { State: update.state, Message: update.message },

@@ -132,7 +132,7 @@ function serviceView({ id, spec, version, update }: ServiceRecord): View {
 function taskView(task: TaskRecord, node: string): View {
   const { id, name } = task;
   const { state, message } = task.status;
-  const isPassing = state === "preparing" || (state === "pending" && message === "");
+  const isPassing = state === "preparing" || ((state === "pending" || state === "ready") && message === "");
   return {
     id,
     name,

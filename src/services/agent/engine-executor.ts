@@ -1,15 +1,16 @@
 import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
-import type { HealthCheck, Login, Mount } from "../../api/index.ts";
+import type { Login, VolumeCreate } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
 import { compact, deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, nameOption, publishOption, pullIfMissing } from "../../engines/index.ts";
 import { ImageHealth } from "../../images/index.ts";
+import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { execByEngine } from "./engine-exec.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
-import type { Executor, TaskContainer } from "./executor.ts";
+import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
 
 /** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
 const startPatienceMs = 300_000;
@@ -19,6 +20,18 @@ const Listed = z.array(
   z.object({ Id: z.string(), Names: z.array(z.string()), Labels: z.record(z.string(), z.string()) }),
 );
 
+const OptionalMap = z
+  .record(z.string(), z.string())
+  .nullish()
+  .transform((map) => map ?? {});
+const EngineVolume = z.object({
+  Name: z.string(),
+  Driver: z.string(),
+  Mountpoint: z.string(),
+  Labels: OptionalMap,
+  Options: OptionalMap,
+});
+
 /**
  * Runs tasks from images: by the Docker Engine that was added to weft, or else by Podman. The engine connects the containers to weft's
  * networks as it connects its other containers.
@@ -26,8 +39,10 @@ const Listed = z.array(
 export class EngineExecutor implements Executor {
   readonly #engines: HostEngines;
   readonly #controller: Controller;
+  readonly #volumes: Pick<Volumes, "tryMount">;
 
-  constructor(engines: HostEngines, controller: Controller) {
+  constructor(engines: HostEngines, controller: Controller, volumes: Pick<Volumes, "tryMount">) {
+    this.#volumes = volumes;
     this.#engines = engines;
     this.#controller = controller;
   }
@@ -64,7 +79,6 @@ export class EngineExecutor implements Executor {
     const { docker } = this.#engines;
     const networks = task.sandbox.Networks.map(({ Network }) => Network);
     await docker?.sync(networks);
-    for (const mount of task.sandbox.Command.Mounts) await createVolume(api, mount);
     // The task's end does not end these requests: the engine would go on, and leave a container that nobody looks for.
     const patience = AbortSignal.timeout(startPatienceMs);
     // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
@@ -93,6 +107,33 @@ export class EngineExecutor implements Executor {
     }
   }
 
+  async volumes(): Promise<readonly StoredVolume[]> {
+    const api = this.#requireApi();
+    const { Volumes } = await api.get("/volumes", z.object({ Volumes: z.array(EngineVolume).nullish() }));
+    return (Volumes ?? []).map((volume) => ({
+      ...volume,
+      Engine: api.name === "Docker" ? "docker" : "podman",
+    }));
+  }
+
+  async usersOf(volume: string): Promise<readonly string[]> {
+    const filters = encodeURIComponent(JSON.stringify({ volume: [volume] }));
+    const listed = await this.#requireApi().get(
+      `/containers/json?all=1&filters=${filters}`,
+      z.array(Listed.element.pick({ Names: true })),
+    );
+    return listed.flatMap(({ Names }) => Names[0]?.replace(/^\//, "") ?? []);
+  }
+
+  async prepareVolume(volume: VolumeCreate): Promise<void> {
+    const api = this.#requireApi();
+    // Engines mount a volume only when a container starts. Podman does it with mount helpers, which weft cannot imitate.
+    const { device, type } = volume.Options;
+    if (device !== undefined && (api.name === "Docker" || type === "none"))
+      await this.#volumes.tryMount(volume);
+    await createVolume(api, volume);
+  }
+
   async find(task: string): Promise<TaskContainer | undefined> {
     const api = this.#api;
     const [listed] = await this.#labelled(`${taskLabel}=${task}`);
@@ -101,7 +142,7 @@ export class EngineExecutor implements Executor {
     const { State, Config, Image } = await api.get(`${path}/json`, InspectedContainer);
     return {
       pid: State.Running ? State.Pid : undefined,
-      health: State.Running ? await healthOfImage(api, Image) : undefined,
+      ...(State.Running && (await imageDefaults(api, Image))),
       endpoints: () => this.#endpointsOf(State.Pid),
       async wait(signal) {
         if (!State.Running) return State.Status === "created" ? null : State.ExitCode;
@@ -169,25 +210,28 @@ export class EngineExecutor implements Executor {
 }
 
 /** Podman 4 tells of an image's health check only in its own API. */
-async function healthOfImage(api: EngineApi, image: string): Promise<HealthCheck | undefined> {
-  const config = z.object({ Healthcheck: ImageHealth });
-  if (api.name === "Podman")
-    return (await api.get(`/v4.0.0/libpod/images/${image}/json`, config)).Healthcheck;
-  return (await api.get(`/images/${image}/json`, z.object({ Config: config.nullish() }))).Config?.Healthcheck;
+async function imageDefaults(
+  api: EngineApi,
+  image: string,
+): Promise<Pick<TaskContainer, "health" | "imageVolumes">> {
+  const config = z.object({ Healthcheck: ImageHealth, Volumes: z.record(z.string(), z.unknown()).nullish() });
+  const path = `${api.name === "Podman" ? "/v4.0.0/libpod" : ""}/images/${image}/json`;
+  const { Healthcheck, Config } = await api.get(
+    path,
+    z.object({ Healthcheck: ImageHealth, Config: config.nullish() }),
+  );
+  return { health: Healthcheck ?? Config?.Healthcheck, imageVolumes: Object.keys(Config?.Volumes ?? {}) };
 }
 
 /** Gives a named volume its options and labels. An engine keeps a volume that it has, and says nothing about other options. */
-async function createVolume(api: EngineApi, { Source: Name, Volume }: Mount): Promise<void> {
-  if (Volume === undefined) return;
+async function createVolume(api: EngineApi, { Name, ...Volume }: VolumeCreate): Promise<void> {
   const answer = await api.post("/volumes/create", {
     Name,
     DriverOpts: Volume.Options,
     Labels: Volume.Labels,
   });
-  const { Options } = z
-    .object({ Options: z.record(z.string(), z.string()).nullish() })
-    .parse(JSON.parse(answer));
-  const { type, device, o } = Options ?? {}; // Podman adds options of its own
+  const { Options } = EngineVolume.pick({ Options: true }).parse(JSON.parse(answer));
+  const { type, device, o } = Options; // Podman adds options of its own
   if (Object.keys(Volume.Options).length > 0 && !deepEqual({ type, device, o }, Volume.Options))
     throw new WeftError(
       "VOLUME_EXISTS",

@@ -1,9 +1,9 @@
-import type { ExecCreate, HealthCheck, Login } from "../../api/index.ts";
+import type { ExecCreate, HealthCheck, Login, VolumeCreate } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
-import type { LogLine, LogRequest } from "../protocol.ts";
+import type { LogLine, LogRequest, NodeVolume } from "../protocol.ts";
 import { ownTasks } from "./own-tasks.ts";
 
 /** Runs the containers of tasks. Each container has the task's id in a label, so an executor keeps no records of its own. */
@@ -16,6 +16,19 @@ export interface Executor {
   pull(image: string, login: Login | undefined, signal: AbortSignal): Promise<void>;
   /** Creates a task's container and starts it. The task's secrets are among its mounts. After an error, there is no container. */
   start(task: FilledTask): Promise<void>;
+  /** Returns the named volumes that the executor has. */
+  volumes(): Promise<readonly StoredVolume[]>;
+  /** Returns the names of the containers that mount a volume. */
+  usersOf(volume: string): Promise<readonly string[]>;
+  /** Creates a volume if necessary, and checks that it can be mounted. Throws VOLUME_EXISTS and VOLUME_UNAVAILABLE. */
+  prepareVolume(volume: VolumeCreate): Promise<void>;
+}
+
+/** A named volume of an executor. */
+export interface StoredVolume extends VolumeCreate {
+  readonly Engine: NodeVolume["Engine"];
+  readonly Driver: string;
+  readonly Mountpoint: string;
 }
 
 /** The container of a task. */
@@ -24,6 +37,8 @@ export interface TaskContainer {
   readonly pid: number | undefined;
   /** The health check that the container's image brings. */
   readonly health?: HealthCheck | undefined;
+  /** The paths that the container's image declares with `VOLUME`. */
+  readonly imageVolumes?: readonly string[] | undefined;
   /** Returns the container's endpoints on weft's networks. */
   endpoints(): readonly Endpoint[];
   /** Resolves with the exit status when the command has ended, or with null if the status is unknown. */

@@ -1,14 +1,21 @@
-import { type HostOperations, type Login, logLinesOf, SandboxCreate } from "../../api/index.ts";
+import {
+  type HostOperations,
+  type Login,
+  logLinesOf,
+  SandboxCreate,
+  type VolumeCreate,
+} from "../../api/index.ts";
 import { hasMeshPorts } from "../../balancer/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
-import { type ContainerRecord, namespacesOf, requireProcess } from "../../containers/index.ts";
+import { type ContainerRecord, namespacesOf, requireProcess, volumesOf } from "../../containers/index.ts";
 import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
 import type { Images } from "../../images/index.ts";
 import { execAttached, execQuietly, type Launcher } from "../../runtime/index.ts";
+import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { virtualIdOf, virtualTable } from "../records.ts";
-import type { Executor, TaskContainer } from "./executor.ts";
+import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
 
 /** The parts of a daemon that {@link RuntimeExecutor} uses. */
 export interface RuntimeExecutorInit {
@@ -17,6 +24,7 @@ export interface RuntimeExecutorInit {
   readonly launcher: Launcher;
   readonly host: Pick<HostOperations, "logs" | "execSandbox">;
   readonly images: Pick<Images, "find" | "pull">;
+  readonly volumes: Pick<Volumes, "existing" | "createVolume" | "tryMount">;
   readonly records: Pick<NodeRecords, "all">;
 }
 
@@ -66,6 +74,20 @@ export class RuntimeExecutor implements Executor {
     await manager.createSandbox(request, { start: true });
   }
 
+  async volumes(): Promise<readonly StoredVolume[]> {
+    return this.#init.volumes.existing().map((volume) => ({ ...volume, Engine: "weft" }));
+  }
+
+  async usersOf(volume: string): Promise<readonly string[]> {
+    return this.#init.manager.namesOf((record) => volumesOf(record).includes(volume));
+  }
+
+  async prepareVolume(request: VolumeCreate): Promise<void> {
+    const { volumes } = this.#init;
+    const volume = await volumes.createVolume(request);
+    if (volume.Options.device !== undefined) await volumes.tryMount(volume);
+  }
+
   async find(task: string): Promise<TaskContainer | undefined> {
     const { manager, launcher, host, images } = this.#init;
     const record = this.#containerOf(task);
@@ -74,6 +96,7 @@ export class RuntimeExecutor implements Executor {
     return {
       pid: record.process?.identity.pid,
       health: record.process && record.image && images.find(record.image).config.Health,
+      imageVolumes: record.process && record.image && images.find(record.image).config.Volumes,
       endpoints: () => manager.openSandboxes.get(id)?.endpoints() ?? [],
       wait: (signal) => manager.wait(id, signal),
       exec: async (command, signal) =>

@@ -1,3 +1,5 @@
+import { setMaxListeners } from "node:events";
+import { existsSync } from "node:fs";
 import { type ClusterNode, isManagerAway, longestMessage } from "../../cluster/index.ts";
 import {
   type Clock,
@@ -8,15 +10,25 @@ import {
   type Jobs,
   KeyedLock,
   messageOf,
+  waitUntil,
 } from "../../core/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
-import { logsQuestion, mostReports, type TaskReport } from "../protocol.ts";
-import { hasEnded, isNewRemark, isTerminal, mayReturn } from "../records.ts";
+import { logsQuestion, mostReports, type TaskReport, volumesQuestion } from "../protocol.ts";
+import {
+  confirmsEnd,
+  hasEnded,
+  isNewRemark,
+  isTerminal,
+  isWriter,
+  mayBeRunning,
+  mayReturn,
+} from "../records.ts";
 import { reportTasks } from "../routes.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
 import { ownTask, ownTasks } from "./own-tasks.ts";
 import { liveTask, type TaskContext } from "./task-life.ts";
 import { taskLogs } from "./task-logs.ts";
+import { nodeVolumes } from "./task-storage.ts";
 
 /** The parts of a daemon that {@link TaskAgent} uses. */
 export interface TaskAgentInit {
@@ -36,11 +48,14 @@ const pace = { pauseMs: 500, longestPauseMs: 1500 };
 const mostFailures = 20;
 /** A task's life takes long. So an attempt that goes on for this time, in ms, counts as a success. */
 const recoveredMs = 20_000;
+/** How long a host shutdown waits for writers to stop, and then for a manager to receive the reports, in ms. */
+const shutdownMs = { stop: 60_000, report: 3000 } as const;
 
 /** Runs this host's tasks of services; task-life.ts has the steps. It works without a manager too, and reports later. */
 export class TaskAgent {
   readonly #init: TaskAgentInit;
   readonly #closing = new AbortController();
+  readonly #hostShutdown = new AbortController();
   readonly #jobs: Jobs;
   readonly #reportJob: Job;
   readonly #starts = new ConcurrencyLimit(8);
@@ -53,6 +68,7 @@ export class TaskAgent {
 
   constructor(init: TaskAgentInit) {
     this.#init = init;
+    setMaxListeners(0, this.#hostShutdown.signal);
     this.#jobs = init.jobs.group(this.#closing.signal, "services");
     this.#reportJob = this.#jobs.add("reports of tasks");
   }
@@ -62,6 +78,7 @@ export class TaskAgent {
     const { node, executors, secretFiles } = this.#init;
     const { signal } = this.#closing;
     node.questions.answer(logsQuestion, taskLogs({ ...this.#init, records: node.records }));
+    node.questions.answer(volumesQuestion, ({ names }) => nodeVolumes(executors, names));
     const update = () => {
       for (const task of ownTasks(node.records)) this.#follow(task.id, executorFor(executors, task));
       for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager has older states
@@ -79,6 +96,24 @@ export class TaskAgent {
       });
   }
 
+  /**
+   * Stops the tasks that write persistent data, and reports that. Call it before announcing a host shutdown: afterward the node can no
+   * longer confirm that they have stopped, so their replacements would have to wait for its return.
+   */
+  async stopWriters(): Promise<void> {
+    const { node, clock } = this.#init;
+    this.#hostShutdown.abort();
+    const writers = ownTasks(node.records).filter((task) => isWriter(task) && mayBeRunning(task));
+    const haveStopped = () =>
+      writers.every(({ id }) => !this.#tasks.has(id) || isTerminal(this.#tasks.get(id)?.State ?? "running"));
+    await waitUntil(clock, { withinMs: shutdownMs.stop, everyMs: 100 }, haveStopped);
+    await waitUntil(
+      clock,
+      { withinMs: shutdownMs.report, everyMs: 100 },
+      () => !writers.some(({ id }) => this.#unsent.has(id)),
+    );
+  }
+
   /** Stops following. The tasks go on. */
   close(): void {
     this.#closing.abort();
@@ -92,21 +127,29 @@ export class TaskAgent {
   }
 
   #follow(Task: string, executor: Executor): void {
-    if (this.#tasks.has(Task)) return;
+    if (this.#tasks.has(Task) || this.#hostShutdown.signal.aborted) return;
     this.#tasks.set(Task, undefined);
     const report = (status: Omit<TaskReport, "Task">) => {
       const last = this.#tasks.get(Task);
       // Anybody can give a container the label of a task, with any text.
       if (isId(Task) && (last === undefined || !isTerminal(last.State)))
         this.#report({ Task, ...status, Message: status.Message.slice(0, longestMessage) });
+      else if (last?.IsUnconfirmed && isTerminal(status.State) && !status.IsUnconfirmed)
+        this.#report({ ...last, IsUnconfirmed: undefined });
     };
-    const context = {
+    let pid: number | undefined;
+    const context: TaskContext = {
       ...this.#init,
       executor,
       report,
       starts: this.#starts,
       pulls: this.#pulls,
       signal: this.#closing.signal,
+      hostShutdown: this.#hostShutdown.signal,
+      onRun: (task, running) => {
+        pid = running;
+        this.#init.onRun?.(task, running);
+      },
     };
     const { clock, node } = this.#init;
     const job = this.#jobs.add(`task ${ownTask(node.records, Task)?.name ?? Task}`);
@@ -122,7 +165,11 @@ export class TaskAgent {
         await liveTask(context, Task);
       } catch (error) {
         failures = isManagerAway(error) ? 0 : failures + 1;
-        if (failures >= mostFailures) report({ State: "failed", Message: messageOf(error) });
+        // Containers can outlive their engine's API, so only a process that is gone proves that the task has stopped.
+        const hasExited = pid !== undefined && !existsSync(`/proc/${pid}`);
+        if (hasExited && context.hostShutdown.aborted) report({ State: "shutdown", Message: "" });
+        if (failures >= mostFailures)
+          report({ State: "failed", Message: messageOf(error), IsUnconfirmed: !hasExited || undefined });
         throw error;
       } finally {
         ended.abort();
@@ -137,9 +184,9 @@ export class TaskAgent {
     if (known === undefined) return;
     this.#tasks.set(report.Task, report);
     const isKnown = mayReturn(known)
-      ? known.status.stillRuns && report.State === "running"
+      ? known.status.presumedEnd?.isRefuted && report.State === "running"
       : hasEnded(known) || (known.status.state === report.State && !isNewRemark(known, report));
-    if (isKnown || deepEqual(this.#unsent.get(report.Task), report)) return;
+    if ((isKnown && !confirmsEnd(known, report)) || deepEqual(this.#unsent.get(report.Task), report)) return;
     this.#unsent.set(report.Task, report);
     void this.#lock.run("reports", () => this.#reportJob.retry(pace, () => this.#sendReports()));
   }

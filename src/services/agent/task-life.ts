@@ -16,12 +16,22 @@ import type { SecretFiles } from "../../secrets/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { mostClosed, type TaskReport } from "../protocol.ts";
-import { digestOf, hasEnded, mayReturn, publishedPorts, virtualIdOf, virtualTable } from "../records.ts";
+import {
+  digestOf,
+  hasEnded,
+  isBeingPrepared,
+  isWriter,
+  mayReturn,
+  publishedPorts,
+  virtualIdOf,
+  virtualTable,
+} from "../records.ts";
 import { fetchLogin } from "../routes.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
 import { ownTask } from "./own-tasks.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
+import { prepareMounts, unmountedVolumes } from "./task-storage.ts";
 
 /** How a task is. */
 type Status = Omit<TaskReport, "Task">;
@@ -47,6 +57,8 @@ export interface TaskContext {
   readonly report: (status: Status) => void;
   /** Fires when the daemon ends. The container goes on then. */
   readonly signal: AbortSignal;
+  /** Fires when the host shuts down. Tasks that write persistent data stop then. */
+  readonly hostShutdown: AbortSignal;
 }
 
 /** How long a task goes on after it has left its service, in ms. The other hosts hear of it meanwhile, and short requests end. */
@@ -62,10 +74,12 @@ const checkListenersEveryMs = { missing: 2000, present: 60_000 } as const;
  * function again after an error or a crash. A container whose task has no record is stopped and removed.
  */
 export async function liveTask(context: TaskContext, id: string): Promise<void> {
-  const { node, executor, signal } = context;
+  const { node, executor, signal, hostShutdown } = context;
   const record = () => ownTask(node.records, id);
   const shouldRun = (task = record()) =>
-    task?.spec.desiredState === "running" && (!hasEnded(task) || mayReturn(task));
+    task?.spec.desiredState === "running" &&
+    (!hasEnded(task) || mayReturn(task)) &&
+    !(hostShutdown.aborted && isWriter(task));
 
   const task = record();
   const shutdown = new AbortController();
@@ -97,18 +111,12 @@ export async function liveTask(context: TaskContext, id: string): Promise<void> 
 
 /** Starts a task unless it runs already, and lets it take connections once it is ready. Returns how the task has ended by itself. */
 async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<Status> {
-  const { node, executor, starts, report } = context;
-  if (task.status.state === "assigned" || task.status.state === "preparing") {
-    report({ State: "preparing", Message: "" });
+  const { executor } = context;
+  // A previous daemon may have started the container. Such a task must not be rejected, because that means that it never ran.
+  const hasStarted = task.status.state === "ready" && (await executor.find(task.id)) !== undefined;
+  if (isBeingPrepared(task) && !hasStarted) {
     try {
-      await pullImage(context, task, signal);
-      await starts.run(async () => {
-        signal.throwIfAborted();
-        if ((await executor.find(task.id)) !== undefined) return;
-        await node.networks.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
-        const placed = withHostAddresses(task, context.addressesOf);
-        await executor.start(await withSecrets(placed, node.managers, context.secretFiles));
-      });
+      await prepareAndStart(context, task, signal);
     } catch (error) {
       // Neither is the task's fault. A node with a full disk says so, and the manager gives the task to another node.
       if (isManagerAway(error) || isWeftError(error, "DISK_FULL") || signal.aborted) throw error;
@@ -132,6 +140,32 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
     (Message): Status => ({ State: "failed", Message }),
   );
   return Promise.race([exited, broken]);
+}
+
+/** Does everything that can fail or take long, waits until the managers have stopped any predecessor, and starts the container. */
+async function prepareAndStart(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<void> {
+  const { node, executor, starts, report } = context;
+  if (task.status.state !== "ready") report({ State: "preparing", Message: "" });
+  await pullImage(context, task, signal);
+  const Storage = await unlessAborted(
+    signal,
+    prepareMounts(task, executor, node.records.own?.hostname ?? ""),
+  );
+  const prepare = async () => {
+    signal.throwIfAborted();
+    await node.networks.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
+    return withSecrets(withHostAddresses(task, context.addressesOf), node.managers, context.secretFiles);
+  };
+  const prepared = task.spec.isHeld && (await starts.run(prepare));
+  if (prepared) {
+    report({ State: "ready", Message: "", Storage });
+    await until(context, () => ownTask(node.records, task.id)?.spec.isHeld === undefined, signal);
+  }
+  await starts.run(async () => {
+    if ((await executor.find(task.id)) !== undefined) return;
+    signal.throwIfAborted();
+    await executor.start(prepared ?? (await prepare()));
+  });
 }
 
 /** Gets a task's image. A slow registry holds up only the tasks with this image, and none that should end. */
@@ -263,7 +297,8 @@ async function reportRunning(
   do {
     const ports = portsOf(context, task);
     const { Message, Listeners } = checkListeners(context, task, container);
-    context.report({ State: "running", Message, Listeners });
+    const UnmountedVolumes = unmountedVolumes(task, container.imageVolumes);
+    context.report({ State: "running", Message, Listeners, UnmountedVolumes });
     const done = new AbortController();
     const waiting = AbortSignal.any([signal, done.signal]);
     const pauseMs = checkListenersEveryMs[Message === "" ? "present" : "missing"];
@@ -293,17 +328,23 @@ function portsOf({ node }: TaskContext, task: FilledTask) {
 }
 
 /** Resolves when the node's records fulfil a condition. Rejects when `signal` fires. */
-function until({ node }: TaskContext, condition: () => boolean, signal: AbortSignal): Promise<void> {
+function until(
+  { node, hostShutdown }: TaskContext,
+  condition: () => boolean,
+  signal: AbortSignal,
+): Promise<void> {
   return new Promise((resolve, reject) => {
     const look = () => {
       if (!signal.aborted && !condition()) return;
       unsubscribe();
       signal.removeEventListener("abort", look);
+      hostShutdown.removeEventListener("abort", look);
       if (signal.aborted) reject(signal.reason);
       else resolve();
     };
     const unsubscribe = node.records.changes.subscribe(look);
     signal.addEventListener("abort", look);
+    hostShutdown.addEventListener("abort", look);
     look();
   });
 }

@@ -3,6 +3,7 @@ import type { Answerer, NodeRecords } from "../../cluster/index.ts";
 import { type Clock, messageOf, unlessAborted } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { type LogLine, type LogRequest, longestLine } from "../protocol.ts";
+import { isBeingPrepared } from "../records.ts";
 import { type Executors, executorFor } from "./executor.ts";
 import { ownTasks } from "./own-tasks.ts";
 
@@ -24,8 +25,7 @@ export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
     };
     const beginNewTasks = () => {
       for (const task of ownTasks(records)) {
-        const isEarly =
-          request.follow && (task.status.state === "assigned" || task.status.state === "preparing");
+        const isEarly = request.follow && isBeingPrepared(task);
         if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
         sending.set(
           task.id,

@@ -3,6 +3,7 @@ import { Heap, type Id, isId, type Unsubscribe } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
 import {
   hasEnded,
+  mayBeRunning,
   type SlotKey,
   serviceTable,
   slotKey,
@@ -10,6 +11,7 @@ import {
   taskTable,
   templateTable,
 } from "../records.ts";
+import { bindingTable, claimTable } from "../storage.ts";
 import { heartbeatTimeoutIn } from "./cluster-view.ts";
 import type { Slot } from "./slot.ts";
 import { SlotMap } from "./slot-map.ts";
@@ -42,7 +44,7 @@ interface Alarm {
  * - A task's change concerns its slot.
  * - A service's change concerns its slots.
  * - A node's change concerns the slots of its tasks, and its slot in each service of mode `global`.
- * - A change of a node or of the nodes' load concerns the tasks that no node could take.
+ * - A change of a node, of the nodes' load, or of where volumes are and who shares them concerns the tasks that no node could take.
  * - A time has come that the last decision has named. These times depend on the heartbeat timeout, so its change concerns all slots.
  *
  * A new agenda has all slots due, so the store need not keep the agenda.
@@ -78,6 +80,11 @@ export class Agenda {
       serviceTable.watch(store, (keys) => {
         for (const id of keys.filter(isId)) this.#onService(id);
       }),
+      ...[serviceTable, bindingTable, claimTable].map((table) =>
+        table.watch(store, () => {
+          for (const service of this.#unplaced.services) this.#retried.add(service);
+        }),
+      ),
       fabricTable.watch(store, () => {
         if (heartbeatTimeoutIn(store) !== timeout) this.#onAll();
         timeout = heartbeatTimeoutIn(store);
@@ -210,5 +217,7 @@ function someOfEach(waiting: ReadonlyMap<SlotKey, string>, count: number): reado
 
 /** Returns a text that changes when a task begins or ends to take room. Most reports leave it as it is. */
 function loadOf(task: TaskRecord | undefined): string {
-  return task === undefined || hasEnded(task) ? "" : task.spec.desiredState;
+  if (task === undefined) return "";
+  if (hasEnded(task)) return mayBeRunning(task) ? "unconfirmed" : "";
+  return task.spec.desiredState;
 }

@@ -3,20 +3,26 @@ import { checkHostname, checkName } from "../../cnm/index.ts";
 import { deepEqual, familyOf, parseAddress, WeftError } from "../../core/index.ts";
 import { parseImageName } from "../../images/index.ts";
 import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
+import { maxMounts } from "../protocol.ts";
 import { portsMayMeet, publishedText, withCanonicalAddress } from "./allocate-ports.ts";
 import { parseConstraint } from "./constraints.ts";
 
 /** The names that are also a label of a DNS name (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;
 
+/** Throws INVALID_NAME. */
+export function checkServiceName(name: string): void {
+  if (!serviceName.test(name))
+    throw new WeftError(
+      "INVALID_NAME",
+      `invalid service name ${JSON.stringify(name)}: it should have at most 63 letters, digits, - and _, with a letter or digit at both ends`,
+    );
+}
+
 /** Checks a service's configuration by itself, and as a successor of `previous`. Throws INVALID_NAME, INVALID_PORT and INVALID_REQUEST. */
 export function checkSpec(spec: ServiceSpec, previous = spec): void {
   const { Name, Mode, Constraints, Sandbox } = spec;
-  if (!serviceName.test(Name))
-    throw new WeftError(
-      "INVALID_NAME",
-      `invalid service name ${JSON.stringify(Name)}: it should have at most 63 letters, digits, - and _, with a letter or digit at both ends`,
-    );
+  checkServiceName(Name);
   for (const constraint of Constraints) parseConstraint(constraint);
   for (const { Aliases = [] } of Sandbox.Networks) for (const alias of Aliases) checkName("alias", alias);
   checkHostname("domain name", Sandbox.Domainname);
@@ -36,6 +42,8 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
 
 /** The nodes have the volume already. They would refuse the new tasks when the old ones have stopped, or keep the old options in silence. */
 function checkVolumes(spec: ServiceSpec, previous: ServiceSpec): void {
+  if (spec.Sandbox.Command.Mounts.length > maxMounts)
+    refuse(`a service can have at most ${maxMounts} mounts`);
   for (const { Source, Volume } of spec.Sandbox.Command.Mounts) {
     const former = previous.Sandbox.Command.Mounts.find(
       (mount) => mount.Source === Source && mount.Volume,

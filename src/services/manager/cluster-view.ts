@@ -8,7 +8,15 @@ import {
 import type { Id } from "../../core/index.ts";
 import { loginTable } from "../../secrets/index.ts";
 import type { StoreReader } from "../../store/index.ts";
-import { type ServiceRecord, type TaskRecord, type TaskTemplate, virtualTable } from "../records.ts";
+import { fillTask } from "../placeholders.ts";
+import type { StorageKind } from "../protocol.ts";
+import {
+  type ServiceRecord,
+  serviceTable,
+  type TaskRecord,
+  type TaskTemplate,
+  virtualTable,
+} from "../records.ts";
 import { NodeLoad } from "./node-load.ts";
 import { type TaskChange, type TaskIndex, templateFor } from "./task-index.ts";
 import { templateOf } from "./task-template.ts";
@@ -42,7 +50,7 @@ export class ClusterView {
    * if they moved tasks for that. Such a cluster has a longer heartbeat timeout.
    */
   readonly assignedMs: number;
-  readonly #reader: StoreReader;
+  readonly reader: StoreReader;
   /** By the ids of the templates, and of the services whose new tasks have them. */
   readonly #templates = new Map<Id, TaskTemplate>();
 
@@ -52,7 +60,7 @@ export class ClusterView {
     this.index = index;
     this.load = new NodeLoad(index.load);
     this.assignedMs = Math.max(30_000, 3 * heartbeatTimeoutIn(reader));
-    this.#reader = reader;
+    this.reader = reader;
   }
 
   /** The time of the decision, in ms since 1970. */
@@ -76,13 +84,27 @@ export class ClusterView {
 
   /** Whether the managers have a login for a service's images. */
   hasLogin(service: Id): boolean {
-    return loginTable.has(this.#reader, service);
+    return loginTable.has(this.reader, service);
   }
 
   templateOf(task: TaskRecord): TaskTemplate {
-    const template = this.#templates.get(task.spec.template) ?? templateFor(this.#reader, task);
+    const template = this.#templates.get(task.spec.template) ?? templateFor(this.reader, task);
     this.#templates.set(task.spec.template, template);
     return template;
+  }
+
+  /** Returns the volumes and directories that a prepared task writes to. */
+  writtenMounts(task: TaskRecord): readonly { readonly source: string; readonly kind: StorageKind }[] {
+    const { Mounts } = fillTask(task, this.templateOf(task), this.node(task.node)).sandbox.Command;
+    return Mounts.map(({ Source }, at) => ({
+      source: Source,
+      kind: task.status.storage?.[at] ?? "disposable",
+    })).filter(({ kind }) => kind !== "disposable");
+  }
+
+  tasksOfRemovedServices(): readonly TaskRecord[] {
+    const { index, reader } = this;
+    return index.services.filter((id) => !serviceTable.has(reader, id)).flatMap((id) => index.tasksOf(id));
   }
 
   /** Returns the template of a service's new tasks. The records may not have it yet. */
@@ -90,8 +112,8 @@ export class ClusterView {
     const known = this.#templates.get(service.id);
     if (known !== undefined) return known;
     const overlays = virtualTable
-      .list(this.#reader, service.id)
-      .flatMap(({ network }) => networkTable.get(this.#reader, network) ?? []);
+      .list(this.reader, service.id)
+      .flatMap(({ network }) => networkTable.get(this.reader, network) ?? []);
     const template = templateOf(service, overlays);
     this.#templates.set(service.id, template).set(template.id, template);
     return template;

@@ -56,12 +56,14 @@ export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
 
 /** Whether a node fulfils constraints, and is not drained. */
 export function fulfils(node: NodeRecord, constraints: readonly string[]): boolean {
+  return node.availability !== "drain" && matches(node, constraints);
+}
+
+/** Whether a node matches constraints, regardless of its availability. */
+export function matches(node: NodeRecord, constraints: readonly string[]): boolean {
   if (!parsed.has(constraints)) parsed.set(constraints, constraints.map(parseConstraint));
   const all = parsed.get(constraints) ?? [];
-  return (
-    node.availability !== "drain" &&
-    all.every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual)
-  );
+  return all.every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual);
 }
 
 /** Whether a node takes new tasks of a service. */

@@ -4,7 +4,8 @@ import { closedPortTable, serviceTable, taskTable, virtualTable } from "../recor
 /** The shortest pause between two looks, in ms. After a long look, the pause is so many times as long. */
 const shortestPauseMs = 20;
 const pauseFactor = 10;
-/** Without a change, the caller looks after this time, in ms. This host may have ceased to be a manager. */
+/** Without a change, the caller looks after this time, in ms. A monitor period may have ended, or this host may no longer be a manager. */
+const idleMs = 500;
 const longestPauseMs = 5000;
 
 /**
@@ -27,7 +28,7 @@ export async function* followChanges(
       yield;
       const pauseMs = Math.max(shortestPauseMs, pauseFactor * (clock.monotonic() - began));
       await clock.sleep(Math.min(pauseMs, longestPauseMs), signal);
-      await clock.sleep(longestPauseMs, changed.signal).catch(() => {}); // something has changed
+      await clock.sleep(idleMs, changed.signal).catch(() => {}); // something has changed
     }
     signal.throwIfAborted();
   } finally {

@@ -9,7 +9,9 @@ export interface Demand {
   readonly service: ServiceRecord;
   readonly template: TaskTemplate;
   readonly load: NodeLoad;
-  readonly spread: ServiceSpread;
+  readonly spread: Pick<ServiceSpread, "count">;
+  /** The maximum number of replicas per node while the cluster recovers from an outage. */
+  readonly recoveryShare?: number | undefined;
 }
 
 /** Returns what a node would need for a task, as the end of a sentence about a node. Undefined if this filter lets the node pass. */
@@ -22,6 +24,11 @@ const isBelowLimit: Filter = ({ id }, { service, spread }) => {
   const most = service.spec.MaxReplicasPerNode;
   return most > 0 && spread.count(id) >= most ? `is below the limit of ${most} replicas per node` : undefined;
 };
+
+const isBelowShare: Filter = ({ id }, { spread, recoveryShare }) =>
+  recoveryShare !== undefined && spread.count(id) >= recoveryShare
+    ? "needs another replica yet: waiting up to two minutes for the other nodes to boot"
+    : undefined;
 
 const hasMemory: Filter = ({ id, machine }, { template: { reserved }, load }) =>
   reserved && machine && load.reserved(id, "memory") + reserved.Memory > machine.memory
@@ -39,6 +46,7 @@ export function lackOf(node: NodeRecord, demand: Demand): string | undefined {
     hasFreePorts(node, demand) ??
     isBelowLimit(node, demand) ??
     hasMemory(node, demand) ??
-    hasProcessors(node, demand)
+    hasProcessors(node, demand) ??
+    isBelowShare(node, demand)
   );
 }

@@ -1,11 +1,11 @@
-import { taskAddresses } from "../fixed-addresses.ts";
-import { hasEnded, type TaskRecord } from "../records.ts";
+import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../records.ts";
 import { fulfils, mayRunOn, takesTasks } from "./constraints.ts";
+import { handOver, isExclusive } from "./handover.ts";
 import { place } from "./placement.ts";
 import { endUnstopped, giveUpLost, moveWaiting, rejectUnstarted, settleOrphans } from "./silent-nodes.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
-import { continueUpdate, stopPredecessors } from "./update.ts";
+import { cancelPausedStep, continueUpdate } from "./update.ts";
 
 /** How many ended tasks of a slot are kept. */
 const keptTasks = 4;
@@ -22,6 +22,7 @@ const unaskedDelay = 1000;
 export function orchestrate(board: TaskBoard): void {
   for (const slot of board.slots) giveUpLost(slot);
   for (const slot of board.serviceSlots) {
+    cancelPausedStep(slot);
     settleOrphans(slot);
     moveWaiting(slot);
     moveFromDrained(slot);
@@ -30,7 +31,7 @@ export function orchestrate(board: TaskBoard): void {
   }
   for (const service of board.completeServices) continueUpdate(board, service);
   for (const slot of board.serviceSlots) {
-    if (!board.endedUpdates.has(slot.service.id)) stopPredecessors(slot);
+    if (!board.endedUpdates.has(slot.service.id)) handOver(board, slot);
     stopReplaced(slot);
   }
   for (const slot of board.slots) {
@@ -56,11 +57,10 @@ function moveFromDrained(slot: ServiceSlot): void {
   if (oldest === undefined || newest === undefined) return;
   const isUnplaced = newest.status.state === "pending" && newest.status.refusedVersion === service.version;
   const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.spec.failures > 0);
-  const mayOverlap = () => taskAddresses(service.spec.Sandbox).length === 0; // two tasks cannot have one address
   for (const task of wanted.filter(isMisplaced))
     if (task.onlyNode !== undefined) slot.stop(task);
-    else if (task === newest) slot.replace(task, { startFirst: task === oldest && mayOverlap() });
     else if (task !== oldest || isSuccessorStuck) slot.stop(task);
+  if (newest.onlyNode === undefined && isMisplaced(newest)) slot.add(newest);
 }
 
 /** Replaces a task that has ended by itself, ever more slowly if it fails again and again. */
@@ -92,7 +92,7 @@ function replaceEnded(slot: ServiceSlot): void {
 function fillOrEmpty(slot: ServiceSlot): void {
   const { wanted } = slot;
   if (!needsTask(slot)) for (const task of wanted) slot.stop(task);
-  else if (wanted.length === 0) slot.add();
+  else if (wanted.length === 0) slot.add(slot.tasks.findLast(mayReturn));
 }
 
 function needsTask({ cluster, service, key, wanted }: ServiceSlot): boolean {
@@ -116,7 +116,7 @@ function stopReplaced(slot: Slot): void {
 function endRemoved(slot: Slot): void {
   if (slot instanceof ServiceSlot) return;
   for (const task of slot.tasks)
-    if (hasEnded(task) || task.node === undefined) slot.remove(task);
+    if (isForgettable(slot, task) || task.node === undefined) slot.remove(task);
     else slot.stop(task);
 }
 
@@ -125,7 +125,14 @@ function forgetOld(slot: ServiceSlot): void {
   const { cluster, service, key } = slot;
   const stopped = slot.tasks.filter(({ spec }) => spec.desiredState === "shutdown");
   for (const task of stopped) if (task.node === undefined && !hasEnded(task)) slot.remove(task); // it never ran
-  const ended = stopped.filter(hasEnded);
+  const ended = stopped.filter((task) => isForgettable(slot, task));
   const exists = typeof key === "number" ? key <= service.spec.Replicas : cluster.node(key) !== undefined;
   for (const task of exists ? ended.slice(0, -keptTasks) : ended) slot.remove(task);
+}
+
+/** The record of a writer that may still be running is what keeps a second writer from starting. */
+function isForgettable(slot: Slot, task: TaskRecord): boolean {
+  const isGuarding =
+    isExclusive(slot, task) && mayBeRunning(task) && slot.cluster.node(task.node) !== undefined;
+  return hasEnded(task) && !isGuarding;
 }

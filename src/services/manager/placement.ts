@@ -1,14 +1,18 @@
 import type { NodeRecord } from "../../cluster/index.ts";
 import { Heap, type Id } from "../../core/index.ts";
-import { hasEnded, mayReturn, type TaskRecord } from "../records.ts";
+import { hasEnded, type TaskRecord } from "../records.ts";
+import { mayPersistWrites } from "../storage.ts";
 import { takesTasks } from "./constraints.ts";
+import { awaitsOrphan, predecessorsOf } from "./handover.ts";
 import { type Demand, lackOf } from "./node-filters.ts";
 import type { KnownNode } from "./node-index.ts";
+import { NodeLoad } from "./node-load.ts";
+import { recoveryMs, recoveryShare } from "./recovery.ts";
 import { ServiceSpread } from "./service-spread.ts";
-import { isIgnored } from "./silent-nodes.ts";
 import type { ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
+import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placement.ts";
 
 /** Gives each waiting task the node that has the fewest tasks of its service, and among equal ones the fewest at all. */
 export function place(board: TaskBoard): void {
@@ -21,35 +25,68 @@ export function place(board: TaskBoard): void {
     const { service } = slot;
     const spread = spreads.get(service.id) ?? new ServiceSpread(board.tasksBySlot(service.id), board);
     spreads.set(service.id, spread);
-    const kind = `${task.spec.template} ${task.spec.version} ${task.onlyNode}`;
+    const template = board.templateOf(task);
+    const allowed = task.onlyNode === undefined ? nodesForVolumes(board, slot, task) : [task.onlyNode];
+    const mayBeRecovering = allowed === undefined && slot.tasks.length > 1;
+    const kind = `${template.id} ${task.spec.version} ${allowed} ${mayBeRecovering}`;
     const ranking =
       rankings.get(kind) ??
-      new Ranking(board, task, { service, template: board.templateOf(task), load: board.load, spread });
+      new Ranking(board, task, allowed, {
+        service,
+        template,
+        load: board.load,
+        spread,
+        recoveryShare: mayBeRecovering ? recoveryShare(board, service) : undefined,
+      });
     rankings.set(kind, ranking);
 
-    const node = ranking.best()?.id;
+    const predecessors = predecessorsOf(slot, task);
+    const node = ranking.best(vacancyOf(slot, predecessors))?.id;
     if (node === undefined) {
-      const message = ranking.whyNone() + remedyFor(slot);
+      const stranded = task.onlyNode === undefined ? whyStranded(slot, task) : undefined;
+      const message = stranded ?? ranking.whyNone() + remedyFor(slot);
+      if (mayBeRecovering) slot.lookAgainAt(board.facts.leadsSince + recoveryMs);
       slot.setStatus(task, { message, refusedVersion: service.version });
       slot.waitsFor += `${task.spec.template} ${message}\n`;
       continue;
     }
-    const hasLogin = board.hasLogin(service.id) || undefined;
-    const assigned = slot.assign(task, node, { hasLogin });
+    const assigned = slot.assign(task, node, {
+      hasLogin: board.hasLogin(service.id) || undefined,
+      isHeld: predecessors.length > 0 || template.sandbox.Command.Mounts.some(mayPersistWrites) || undefined,
+      requiredVolumes: requiredVolumes(slot, task, node),
+    });
     spread.add(assigned, slot.tasks);
   }
 }
 
 /** Whether a task waits for nothing but a node. */
 function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
-  const { cluster, tasks } = slot;
+  const { cluster } = slot;
   if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
-  const isEnding = (one: TaskRecord) =>
-    one.id === task.spec.after && !hasEnded(one) && !isIgnored(one, cluster);
-  // A node that has just returned says in a moment whether its orphans still run.
-  if (tasks.some((one) => (isEnding(one) || mayReturn(one)) && cluster.isReady(one.node))) return false;
+  if (awaitsOrphan(slot)) return false;
   slot.lookAgainAt(task.spec.notBefore);
   return task.spec.notBefore <= cluster.now;
+}
+
+/** The node of the task that is being replaced, and the load without that task. */
+interface Vacancy {
+  readonly node: Id;
+  readonly load: NodeLoad;
+}
+
+/** A new task can reuse the ports and reservations of tasks that stop before it starts, or that will never start. */
+function vacancyOf(
+  { cluster, tasks }: ServiceSlot,
+  predecessors: readonly TaskRecord[],
+): Vacancy | undefined {
+  const leaving = [...predecessors, ...tasks.filter(({ spec }) => spec.isHeld)].filter(
+    (task) => !hasEnded(task),
+  );
+  const node = leaving[0]?.node;
+  if (node === undefined) return undefined;
+  const load = new NodeLoad(cluster.load);
+  for (const task of leaving) load.count(task, cluster.templateOf(task), -1);
+  return { node, load };
 }
 
 function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
@@ -57,7 +94,7 @@ function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
     const node = cluster.node(task.node);
     return !hasEnded(task) && node !== undefined && cluster.isReady(node.id) && takesTasks(service, node);
   };
-  return wanted.some(isInTheWay)
+  return service.spec.Update.Order === "start-first" && wanted.some(isInTheWay)
     ? ", and the task that it replaces still runs: use --update-order stop-first"
     : "";
 }
@@ -71,24 +108,42 @@ interface Candidate {
 /** The nodes that may take tasks like one task, the best first. */
 class Ranking {
   readonly #version: number;
-  readonly #demand: Demand;
+  readonly #demand: Demand & { readonly spread: ServiceSpread };
+  /** The only node that is allowed, if there is exactly one. */
+  readonly #only: NodeRecord | undefined;
   /** The nodes that take tasks, and fulfil the constraints. */
   readonly #fitting: readonly KnownNode[];
   /** A node's rank only gets worse during a decision. So an entry may be too good, and it is corrected when it comes first. */
   readonly #heap = new Heap<Candidate>((a, b) => compareRanks(a.rank, b.rank));
   #whyNone: string | undefined;
 
-  constructor(board: TaskBoard, { onlyNode, spec: { version } }: TaskRecord, demand: Demand) {
-    this.#version = version;
+  /** `allowed` limits the ranking to these nodes. */
+  constructor(
+    board: TaskBoard,
+    task: TaskRecord,
+    allowed: readonly Id[] | undefined,
+    demand: Demand & { readonly spread: ServiceSpread },
+  ) {
+    this.#version = task.spec.version;
     this.#demand = demand;
+    this.#only = allowed?.length === 1 ? board.node(allowed[0]) : undefined;
     const { all } = board.index.nodes;
-    const nodes = onlyNode === undefined ? [...all.values()] : [all.get(onlyNode) ?? []].flat();
+    const nodes = allowed?.flatMap((id) => all.get(id) ?? []) ?? [...all.values()];
     this.#fitting = nodes.filter(({ node }) => takesTasks(demand.service, node));
     for (const { node } of this.#fitting.filter(isReady)) this.#heap.push({ node, rank: this.#rankOf(node) });
   }
 
-  /** Returns the best node that passes all filters. */
-  best(): NodeRecord | undefined {
+  /** Returns the best node that passes all filters. A task is replaced in place unless another node spreads the service better. */
+  best(vacancy: Vacancy | undefined): NodeRecord | undefined {
+    const best = this.#bestInHeap();
+    const same =
+      vacancy && this.#fitting.find((known) => known.node.id === vacancy.node && isReady(known))?.node;
+    if (!vacancy || !same || lackOf(same, { ...this.#demand, load: vacancy.load }) !== undefined) return best;
+    const spreadRank = (node: NodeRecord) => this.#rankOf(node).slice(0, 2);
+    return best !== undefined && compareRanks(spreadRank(best), spreadRank(same)) < 0 ? best : same;
+  }
+
+  #bestInHeap(): NodeRecord | undefined {
     for (let first = this.#heap.least; first !== undefined; first = this.#heap.least) {
       const { node } = first;
       const [rank, passes] = [this.#rankOf(node), lackOf(node, this.#demand) === undefined];
@@ -106,6 +161,9 @@ class Ranking {
   }
 
   #explain(): string {
+    const only = this.#only;
+    if (only !== undefined && only.availability !== "active")
+      return `node ${only.hostname} is set to ${only.availability}. Run weft node update --availability active ${only.hostname}`;
     const [first] = this.#fitting.toSorted((a, b) => a.node.number - b.node.number);
     if (first === undefined) return "no node that takes tasks fulfils its constraints";
     const lacks = new Set(this.#fitting.filter(isReady).map(({ node }) => lackOf(node, this.#demand)));

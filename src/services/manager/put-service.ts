@@ -14,7 +14,13 @@ import { loginTable, type SecretParts } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { gatewayNetworkOf, hasWayOut } from "../gateway-network.ts";
 import { checkTaskHostname } from "../placeholders.ts";
-import { type ServiceRecord, serviceTable, virtualIdOf, virtualTable } from "../records.ts";
+import {
+  type ServiceRecord,
+  serviceTable,
+  type UpdateProgress,
+  virtualIdOf,
+  virtualTable,
+} from "../records.ts";
 import { allocatePorts, meshPortFields } from "./allocate-ports.ts";
 import { checkSpec } from "./check-spec.ts";
 import { assignServiceAddresses, checkVips, releaseChosen } from "./service-addresses.ts";
@@ -77,10 +83,7 @@ export function putService(
     Sandbox: { ...desired.Sandbox, Networks: networks.map(({ endpoint }) => endpoint) },
   };
   const now = parts.clock.now();
-  if (previous !== undefined && deepEqual(spec, previous.spec) && previous.update?.state !== "paused") {
-    noteRequestAfterRollback(transaction, previous, now);
-    return previous;
-  }
+  if (previous !== undefined && deepEqual(spec, previous.spec) && !hasFailedUpdate(previous)) return previous;
   const service =
     previous === undefined
       ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
@@ -97,26 +100,29 @@ export function putService(
 }
 
 /**
- * Gives a service its previous configuration. `message` says why. Tasks that still have this configuration stay. Throws INVALID_REQUEST
+ * Gives a service its previous configuration. `cause` is the failed update, if any. Tasks that still have this configuration stay. Throws INVALID_REQUEST
  * if there is no previous configuration, and the errors of {@link putService} if its network or port is no longer available.
  */
 export function rollBackService(
   transaction: Transaction,
   parts: ServiceParts,
   service: ServiceRecord,
-  message: string,
-): void {
+  cause?: UpdateProgress,
+): ServiceRecord {
   if (service.previous === undefined)
     throw new WeftError("INVALID_REQUEST", `service ${service.spec.Name} has no earlier configuration`);
   const { spec, taskVersion } = service.previous;
   const { previous: _, ...restored } = putService(transaction, parts, spec, service);
   const update = {
     state: "rolling-back",
-    message,
+    message: cause?.message ?? "",
+    failure: cause?.failure,
     since: restored.version,
     changed: parts.clock.now(),
   } as const;
-  serviceTable.put(transaction, service.id, { ...restored, taskVersion, update });
+  const rolledBack = { ...restored, taskVersion, update };
+  serviceTable.put(transaction, service.id, rolledBack);
+  return rolledBack;
 }
 
 /** Deletes a service and frees its VIPs and ports. The orchestrator then stops its tasks. */
@@ -137,11 +143,17 @@ export function refuseUsedByServices(reader: StoreReader, { id, name }: ClusterN
     );
 }
 
-/** A command takes an update that has ended after the service's last request for its own. So a request that changes nothing has to count. */
-function noteRequestAfterRollback(transaction: Transaction, service: ServiceRecord, now: number): void {
-  const { update } = service;
-  if (update?.state === "rolled-back" && update.changed >= service.updated)
-    serviceTable.put(transaction, service.id, { ...service, updated: Math.max(now, update.changed + 1) });
+/** Whether the current configuration failed to roll out. Repeating the request then retries the update. */
+function hasFailedUpdate({ update }: ServiceRecord): boolean {
+  return update?.state === "paused" || (update?.state === "completed" && update.failure !== undefined);
+}
+
+function haveSameTasks(a: ServiceSpec, b: ServiceSpec): boolean {
+  return (
+    a.ForceUpdate === b.ForceUpdate &&
+    a.MaxReplicasPerNode === b.MaxReplicasPerNode &&
+    deepEqual(taskSettings(a), taskSettings(b))
+  );
 }
 
 function changed(service: ServiceRecord, spec: ServiceSpec, now: number): ServiceRecord {
@@ -150,16 +162,16 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
   const next = { ...service, version, updated: now, spec };
   if (deepEqual(spec, service.spec)) return { ...next, update }; // the same request again continues a paused update
   // A rollback must not lead to a configuration that has never reached all tasks.
-  const isUnfinished = service.update?.state === "updating" || service.update?.state === "paused";
+  const isUnfinished = service.update?.state === "updating" || hasFailedUpdate(service);
   const previous = (isUnfinished && service.previous) || {
     spec: service.spec,
     taskVersion: service.taskVersion,
   };
-  const keepsTasks =
-    spec.ForceUpdate === service.spec.ForceUpdate &&
-    spec.MaxReplicasPerNode === service.spec.MaxReplicasPerNode &&
-    deepEqual(taskSettings(spec), taskSettings(service.spec));
-  if (!keepsTasks) return { ...next, previous, taskVersion: version, update };
+  if (!haveSameTasks(spec, service.spec)) {
+    // Deploying the last good configuration again leaves the tasks alone that still have it.
+    const taskVersion = haveSameTasks(spec, previous.spec) ? previous.taskVersion : version;
+    return { ...next, previous, taskVersion, update };
+  }
   const triesAnotherWay = service.update?.state === "paused" && !deepEqual(spec.Update, service.spec.Update);
   return triesAnotherWay ? { ...next, previous, update } : { ...next, previous };
 }

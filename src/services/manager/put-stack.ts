@@ -12,6 +12,7 @@ import { releaseChosen } from "./service-addresses.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
+import { checkVolumePlacement } from "./volume-checks.ts";
 
 /** The parts that a stack should have. */
 export interface StackRequest {
@@ -80,6 +81,7 @@ export function putStack(
     changeOf("service", spec.Name, () => {
       const previous = deployed.find((service) => service.spec.Name === spec.Name);
       const service = putService(transaction, parts, asPartOf(stack.name, spec, previous), previous);
+      checkVolumePlacement(transaction, service);
       shareLogin(transaction, parts.index, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
       if (holders.includes(service)) serviceTable.put(transaction, service.id, service);
@@ -100,10 +102,9 @@ function changeOf(Kind: StackChange["Kind"], Name: string, work: () => StackChan
 }
 
 function withWarnings(reader: StoreReader, change: StackChange): StackChange {
-  const Warnings = serviceTable
-    .find(reader, "name", change.Name.toLowerCase())
-    .flatMap((service) => serviceWarnings(reader, service));
-  return Warnings.length === 0 ? change : { ...change, Warnings };
+  const [service] = serviceTable.find(reader, "name", change.Name.toLowerCase());
+  const Warnings = service === undefined ? [] : serviceWarnings(reader, service);
+  return { ...change, Version: service?.version, ...(Warnings.length > 0 && { Warnings }) };
 }
 
 function asPartOf(stack: string, spec: ServiceSpec, previous: ServiceRecord | undefined): ServiceSpec {

@@ -16,7 +16,9 @@ import {
   type TaskRecord,
   virtualTable,
 } from "../records.ts";
+import { statefulSlots } from "../storage.ts";
 import { mayRunOn, takesTasks } from "./constraints.ts";
+import { lackOf } from "./node-filters.ts";
 import { isWanted } from "./slot.ts";
 import { byAge, type TaskIndex } from "./task-index.ts";
 import { isUpdating } from "./update.ts";
@@ -29,6 +31,13 @@ export interface ServiceStatus extends ServiceRecord {
   readonly desired: number;
   /** Whether the last change has reached all tasks. */
   readonly isSettled: boolean;
+  /** Whether every running task has outlasted the monitor period. */
+  readonly isStable: boolean;
+  /** The name of the task whose output may explain the first problem, or else the failed update. */
+  readonly failedTask: string | undefined;
+  readonly warnings: readonly string[];
+  /** The hostname of the node that runs all replicas, if other nodes could run some. */
+  readonly crowdedNode: string | undefined;
   /** Why tasks are missing. */
   readonly problems: readonly string[];
   /** Why published ports are closed on some nodes, or in some tasks. */
@@ -44,24 +53,21 @@ interface NodesView {
   readonly closedPorts: readonly { readonly virtual: Id; readonly text: string }[];
 }
 
-/** Returns how services are. `index` has to match `reader`. */
+/** Returns how services are. `index` has to match `reader`. `now` is in ms since 1970. */
 export function statusOfServices(
   reader: StoreReader,
   index: TaskIndex,
   services: readonly ServiceRecord[],
+  now: number,
 ): readonly ServiceStatus[] {
   const known = [...index.nodes.all.values()];
   const all = known.map(({ node }) => node);
   const notDown = known.filter(({ status }) => status.state !== "down").map(({ node }) => node);
   const closedPorts = closedPortsOn(reader, notDown);
   const ready = new Set(known.filter(({ status }) => status.state === "ready").map(({ node }) => node.id));
+  const nodes = { all, notDown, ready, closedPorts };
   return services.map((service) =>
-    statusOfService(service, virtualTable.list(reader, service.id), index, {
-      all,
-      notDown,
-      ready,
-      closedPorts,
-    }),
+    statusOfService(service, virtualTable.list(reader, service.id), index, nodes, now),
   );
 }
 
@@ -94,6 +100,7 @@ function statusOfService(
   virtuals: readonly VirtualService[],
   index: TaskIndex,
   nodes: NodesView,
+  now: number,
 ): ServiceStatus {
   const { spec } = service;
   const { running, served, culprits, isMoving } = surveyTasks(service, virtuals, index, nodes.ready);
@@ -105,18 +112,53 @@ function statusOfService(
   const ports = nodes.closedPorts
     .filter(({ virtual }) => virtuals.some(({ id }) => id === virtual))
     .map(({ text }) => text);
+  // The start time is from another manager's clock, which may be ahead.
+  const isMonitored = ({ status }: TaskRecord) =>
+    Math.abs(now - (status.runningSince ?? 0)) < spec.Update.Monitor * 1000;
+  const reasonOf = ({ node, status }: TaskRecord) => {
+    const known = node && index.nodes.all.get(node);
+    return (
+      status.message ||
+      (known ? `node ${known.node.hostname} is ${known.status.state}: ${known.status.reason}` : status.state)
+    );
+  };
   return {
     ...service,
     virtuals,
     running: running.length,
     desired,
     isSettled: isAtRest && served.size === desired,
+    isStable: !running.some(isMonitored),
+    failedTask: culprits.sort(byAge).find(hasEnded)?.name ?? service.update?.failure?.task,
+    warnings: [...new Set(running.flatMap(({ status }) => status.unmountedVolumes ?? []))].map(
+      (paths) =>
+        `the image of service ${spec.Name} stores data in ${paths}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,
+    ),
+    crowdedNode: isAtRest ? crowdedNode(service, running, index, nodes) : undefined,
     problems:
       fitsNowhere && isAtRest
         ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
-        : culprits.sort(byAge).map(({ name, status }) => `task ${name} does not run: ${status.message}`),
+        : culprits.map((task) => `task ${task.name} does not run: ${reasonOf(task)}`),
     closedPorts: [...new Set([...ports, ...deafTasks(spec.Name, running)])],
   };
+}
+
+function crowdedNode(
+  service: ServiceRecord,
+  running: readonly TaskRecord[],
+  index: TaskIndex,
+  nodes: NodesView,
+): string | undefined {
+  const [used, [template]] = [running[0]?.node, index.templatesOf(service.id, { onlyLive: true })];
+  if (running.length < 2 || running.some(({ node }) => node !== used)) return undefined;
+  if (template === undefined || statefulSlots(service).length > 0) return undefined;
+  const demand = { service, template, load: index.load, spread: { count: () => 0 } };
+  const hasRoom = (node: NodeRecord) =>
+    node.id !== used &&
+    nodes.ready.has(node.id) &&
+    takesTasks(service, node) &&
+    lackOf(node, demand) === undefined;
+  return nodes.all.some(hasRoom) ? nodes.all.find(({ id }) => id === used)?.hostname : undefined;
 }
 
 /** Goes once through a service's tasks. The tasks of removed slots count as stopping, also before the manager has decided so. */
@@ -147,17 +189,24 @@ function surveyTasks(
       // Nobody waits for a node that cannot stop its tasks now.
       isMoving ||= isOnItsWay && (task.node === undefined || ready.has(task.node));
     }
-    const culprit = exists ? culpritOf(tasks, service) : undefined;
+    const culprit = exists ? culpritOf(tasks, service, ready) : undefined;
     if (culprit !== undefined) culprits.push(culprit);
   }
   return { running, served, culprits, isMoving };
 }
 
 /** Returns the task of a slot that tells why its newest task does not run, unless that task is simply on its way. */
-function culpritOf(slot: readonly TaskRecord[], service: ServiceRecord): TaskRecord | undefined {
+function culpritOf(
+  slot: readonly TaskRecord[],
+  service: ServiceRecord,
+  ready: ReadonlySet<Id>,
+): TaskRecord | undefined {
   const task = slot.findLast(isWanted);
   if (task === undefined) return undefined;
-  if (task.status.state === "pending" && task.status.refusedVersion === service.version) return task;
+  if (!hasEnded(task) && task.status.refusedVersion === service.version) return task;
+  const isStarting = !hasEnded(task) && task.status.state !== "running";
+  const cannotMove = task.onlyNode !== undefined || task.status.state === "starting";
+  if (isStarting && cannotMove && task.node !== undefined && !ready.has(task.node)) return task;
   if (isUpdating(service)) return undefined; // the update decides what follows a failure
   if (hasFailed(task) || isStuck(task)) return task;
   return task.status.state === "pending" && task.spec.notBefore > 0 ? slot.findLast(hasEnded) : undefined;

@@ -1,4 +1,4 @@
-import type { Mount, ServiceSpec } from "../../api/index.ts";
+import type { ServiceSpec } from "../../api/index.ts";
 import { mtuProblemIn, networkTable, nodeTable } from "../../cluster/index.ts";
 import {
   defaultFolders,
@@ -9,6 +9,7 @@ import {
 } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import { type ServiceRecord, virtualTable } from "../records.ts";
+import { mayPersistWrites } from "../storage.ts";
 import { mayRunOn } from "./constraints.ts";
 
 /** Returns what a user should know about a service that is in the records. */
@@ -18,31 +19,19 @@ export function serviceWarnings(reader: StoreReader, service: ServiceRecord): st
     ...namesOfOtherStacks(reader, service),
     ...unreadyPeers(service.spec),
     ...narrowNetworks(reader, service),
-    ...strandedVolumes(reader, service),
+    ...overlappingWriters(service.spec),
     ...unusedLogDriver(service.spec),
     ...blindSockets(reader, service),
   ];
 }
 
-/** Each node has its own volumes. A user who chooses nodes by name or by label knows that, and one manager is one node too. */
-function strandedVolumes(reader: StoreReader, service: ServiceRecord): readonly string[] {
-  const { Name, Mode, Replicas, Constraints, Sandbox } = service.spec;
-  const selects = (field: RegExp) =>
-    Constraints.some((text) => field.test(/^\s*node\.([^!=]+)==/i.exec(text)?.[1] ?? ""));
-  const hasOneNode = () => nodeTable.list(reader).filter((node) => mayRunOn(service, node)).length <= 1;
-  if (
-    Mode === "global" ||
-    Replicas === 0 ||
-    selects(/^(id|hostname|labels)/i) ||
-    (selects(/^role/i) && hasOneNode())
-  )
-    return [];
-  const isOnNode = ({ Type, Source, Volume }: Mount) =>
-    Type === "volume" && Source !== "" && !/^(nfs4?|cifs|smb3|ceph|tmpfs)$/.test(Volume?.Options.type ?? "");
-  const names = new Set(Sandbox.Command.Mounts.filter(isOnNode).map(({ Source }) => Source));
-  if (names.size === 0) return [];
+function overlappingWriters({ Name, Sandbox, Update }: ServiceSpec): readonly string[] {
+  const sources = Sandbox.Command.Mounts.filter(mayPersistWrites)
+    .map(({ Source }) => Source)
+    .filter((source) => !isDockerSocket(source) && !isDiscoverySocket(source));
+  if (Update.Order !== "start-first" || sources.length === 0) return [];
   return [
-    `the data in ${names.size === 1 ? "volume" : "the volumes"} ${[...names].join(", ")} does not move with service ${Name}, and a task on another node starts without it: choose its nodes by a constraint on node.hostname or node.labels`,
+    `with start-first, two tasks of service ${Name} write to ${sources.join(", ")} at the same time, which corrupts most databases. Use stop-first unless the application supports this`,
   ];
 }
 

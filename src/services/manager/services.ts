@@ -1,4 +1,4 @@
-import { type Login, type ServiceSpec, type StackChange, TaskState } from "../../api/index.ts";
+import type { Login, ServiceSpec, StackChange } from "../../api/index.ts";
 import {
   addNetwork,
   type LeaderJob,
@@ -20,24 +20,24 @@ import {
 import type { Store, StoreReader, Transaction } from "../../store/index.ts";
 import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
 import { type FilledTask, fillTask } from "../placeholders.ts";
-import type { TaskReport, TaskReports } from "../protocol.ts";
+import type { TaskReports } from "../protocol.ts";
 import {
   closedPortTable,
-  hasEnded,
-  isNewRemark,
-  mayReturn,
+  isBeingPrepared,
   type ServiceRecord,
   serviceTable,
   type TaskRecord,
-  taskKey,
   taskTable,
 } from "../records.ts";
+import { bindingTable, type Claims, claimTable, putClaims } from "../storage.ts";
 import { Orchestrator } from "./orchestrator.ts";
 import { deleteService, putService, rollBackService, type ServiceParts } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
 import { forgetUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
 import { TaskIndex, templateFor } from "./task-index.ts";
+import { recordReport } from "./task-reports.ts";
+import { checkVolumePlacement } from "./volume-checks.ts";
 
 /** The longest pause of the orchestrator, in ms. The orchestrator plans by the wall clock, which may jump. */
 const checkClockEveryMs = 5000;
@@ -102,13 +102,19 @@ export class Services {
 
   /** Returns the status of each service, as listings show it. */
   status(services = this.all()): readonly ServiceStatus[] {
-    return statusOfServices(this.#store, this.index, services);
+    return statusOfServices(this.#store, this.index, services, this.#parts.clock.now());
   }
 
   /** Creates a service. Its tasks start soon after, and may pull with one of `logins`. Throws the errors of {@link putService}. */
-  create(spec: ServiceSpec, logins: readonly Login[] = []): Promise<ServiceRecord> {
+  create(
+    spec: ServiceSpec,
+    logins: readonly Login[] = [],
+    claims: Claims = new Map(),
+  ): Promise<ServiceRecord> {
     return this.#change((transaction) => {
+      putClaims(transaction, claims);
       const service = putService(transaction, this.#partsFor([spec]), spec);
+      checkVolumePlacement(transaction, service);
       shareLogin(transaction, this.index, service, logins);
       return service;
     });
@@ -123,7 +129,8 @@ export class Services {
     spec: ServiceSpec,
     version: number,
     logins: readonly Login[] = [],
-  ): Promise<void> {
+    claims: Claims = new Map(),
+  ): Promise<ServiceRecord> {
     return this.#change((transaction) => {
       const service = findIn(transaction, reference);
       if (service.version !== version)
@@ -131,20 +138,21 @@ export class Services {
           "SERVICE_CHANGED",
           `service ${service.spec.Name} has changed meanwhile: look at it again, then repeat the update`,
         );
-      shareLogin(
-        transaction,
-        this.index,
-        putService(transaction, this.#partsFor([spec]), spec, service),
-        logins,
-      );
+      putClaims(transaction, claims);
+      const updated = putService(transaction, this.#partsFor([spec]), spec, service);
+      checkVolumePlacement(transaction, updated);
+      shareLogin(transaction, this.index, updated, logins);
+      return updated;
     });
   }
 
   /** Gives a service its former configuration. Throws SERVICE_NOT_FOUND, and the errors of {@link rollBackService}. */
-  rollBack(reference: string): Promise<void> {
-    return this.#change((transaction) =>
-      rollBackService(transaction, this.#parts, findIn(transaction, reference), ""),
-    );
+  rollBack(reference: string): Promise<ServiceRecord> {
+    return this.#change((transaction) => {
+      const service = rollBackService(transaction, this.#parts, findIn(transaction, reference));
+      checkVolumePlacement(transaction, service);
+      return service;
+    });
   }
 
   /** Removes a service. Its tasks end soon after. Throws SERVICE_NOT_FOUND. */
@@ -157,8 +165,11 @@ export class Services {
   }
 
   /** Creates or changes all networks and services of a stack, or none. Throws the errors of {@link putStack}. */
-  deploy(stack: StackRequest): Promise<readonly StackChange[]> {
-    return this.#change((transaction) => putStack(transaction, this.#partsFor(stack.services), stack));
+  deploy(stack: StackRequest, claims: Claims = new Map()): Promise<readonly StackChange[]> {
+    return this.#change((transaction) => {
+      putClaims(transaction, claims);
+      return putStack(transaction, this.#partsFor(stack.services), stack);
+    });
   }
 
   /** Records what a node says about its tasks and ports. An ended task stays ended. */
@@ -166,11 +177,7 @@ export class Services {
     return this.#store.transact((transaction) => {
       if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, closedPortTable.get(transaction, node) ?? []))
         closedPortTable.put(transaction, node, ClosedPorts);
-      for (const report of Tasks) {
-        const task = taskTable.get(transaction, taskKey({ id: report.Task, node }));
-        const changed = task && afterReport(task, report, this.#parts.clock.now());
-        if (changed !== undefined) taskTable.put(transaction, taskKey(changed), changed);
-      }
+      for (const report of Tasks) recordReport(transaction, node, report, this.#parts.clock.now());
     });
   }
 
@@ -184,7 +191,7 @@ export class Services {
     return {
       name: "tasks",
       pauseMs: checkClockEveryMs,
-      watches: [serviceTable, taskTable, nodeTable, ...statusTables],
+      watches: [serviceTable, taskTable, nodeTable, bindingTable, claimTable, ...statusTables],
       run,
     };
   }
@@ -192,8 +199,7 @@ export class Services {
   /** Moves the tasks of a leader that has said goodbye. Their successors may need addresses from this manager. */
   async handOver(reason: "restart" | "shutdown"): Promise<void> {
     await this.#orchestrator?.decideAll();
-    const isPreparing = ({ status: { state }, spec: { desiredState } }: TaskRecord) =>
-      desiredState === "running" && (state === "assigned" || state === "preparing");
+    const isPreparing = (task: TaskRecord) => task.spec.desiredState === "running" && isBeingPrepared(task);
     const times = { withinMs: successorsMs, everyMs: checkSuccessorsEveryMs };
     if (reason === "shutdown")
       await waitUntil(this.#parts.clock, times, () => !this.tasks().some(isPreparing));
@@ -223,37 +229,6 @@ export class Services {
       ),
     );
   }
-}
-
-/** Returns a task as its node reports it, or undefined if the report says nothing new. Only a manager calls a task orphaned. */
-function afterReport(task: TaskRecord, report: TaskReport, now: number): TaskRecord | undefined {
-  const { State, Message, IsUnreachable, Listeners } = report;
-  if (State === "orphaned") return undefined;
-  const { isUnreachable, ...rest } = task.status;
-  const isLate = State === "starting" && (IsUnreachable ?? isUnreachable);
-  const status = {
-    ...rest,
-    state: State,
-    message: Message,
-    changed: now,
-    ...(Listeners && { listeners: Listeners }),
-    ...(isLate && { isUnreachable: isLate }),
-  };
-  const reported = { ...task, status };
-  if (State === task.status.state && isNewRemark(task, report))
-    return {
-      ...task,
-      status: { ...status, changed: task.status.changed, remarks: (task.status.remarks ?? 0) + 1 },
-    };
-  if (mayReturn(task)) {
-    if (hasEnded(reported)) return { ...reported, spec: { ...task.spec, desiredState: "shutdown" } }; // it has a successor already
-    return State === "running" && !task.status.stillRuns
-      ? { ...task, status: { ...task.status, stillRuns: true } }
-      : undefined;
-  }
-  // A report that was under way for long must not take a task back to an earlier state.
-  const isLater = TaskState.options.indexOf(State) > TaskState.options.indexOf(task.status.state);
-  return isLater && !hasEnded(task) ? reported : undefined;
 }
 
 function findIn(reader: StoreReader, reference: string): ServiceRecord {

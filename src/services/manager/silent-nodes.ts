@@ -1,7 +1,7 @@
 // The steps of orchestrate() for the tasks of nodes that are not ready.
 import type { NodeRecord } from "../../cluster/index.ts";
 import { wholeCheck } from "../../containers/index.ts";
-import { hasEnded, mayReturn, type TaskRecord, type TaskTemplate } from "../records.ts";
+import { hasEnded, isBeingPrepared, mayReturn, type TaskRecord, type TaskTemplate } from "../records.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import { mayRunOn } from "./constraints.ts";
 import type { ServiceSlot, Slot } from "./slot.ts";
@@ -23,7 +23,7 @@ export function giveUpLost(slot: Slot): void {
     slot.setStatus(task, {
       state: "orphaned",
       message: node === undefined ? "its node was removed" : `node ${node.hostname} is down: ${reason}`,
-      isDoubtful,
+      presumedEnd: { cause: isDoubtful ? "manager-isolated" : "node-down" },
     });
     if (task.status.state !== "running") slot.stop(task);
   }
@@ -36,13 +36,16 @@ export function settleOrphans(slot: ServiceSlot): void {
     const node = cluster.node(orphan.node);
     const successors = slot.wanted;
     const isOutdated = orphan.spec.version !== service.taskVersion && service.update?.state !== "paused";
-    const isReplaced =
-      orphan.status.isDoubtful !== true && successors.some(({ status }) => status.state === "running");
+    const { presumedEnd } = orphan.status;
+    const outranksSuccessor = presumedEnd?.cause === "manager-isolated" && !isOutdated;
+    const isReplaced = !outranksSuccessor && successors.some(({ status }) => status.state === "running");
     const hasPlace = node !== undefined && mayRunOn(service, node) && orphan.slot <= service.spec.Replicas;
-    if (!hasPlace || isOutdated || isReplaced) slot.stop(orphan);
-    else if (orphan.status.stillRuns && cluster.statusOf(node.id).state !== "down") {
-      slot.setStatus(orphan, { state: "running", message: "", stillRuns: undefined, isDoubtful: undefined });
-      for (const successor of successors) slot.stop(successor);
+    if (!hasPlace || isReplaced) slot.stop(orphan);
+    else if (presumedEnd?.isRefuted && cluster.statusOf(node.id).state !== "down") {
+      slot.setStatus(orphan, { state: "running", message: "", presumedEnd: undefined });
+      // An orphan that has missed an update keeps serving until its replacement is prepared.
+      if (!isOutdated) for (const successor of successors) slot.stop(successor);
+      else if (successors.length === 0) slot.add(orphan);
     }
   }
 }
@@ -56,12 +59,12 @@ export function moveWaiting(slot: ServiceSlot): void {
   if (why === undefined) return;
   slot.stop(task);
   slot.setStatus(task, { message: `node ${node.hostname} ${why}` });
-  slot.add(task, { failures: task.spec.failures, after: task.id });
+  slot.add(task, { failures: task.spec.failures });
 }
 
 function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | undefined {
   const { cluster } = slot;
-  if (task.status.state !== "assigned" && task.status.state !== "preparing") return undefined;
+  if (!isBeingPrepared(task)) return undefined;
   const { state, reason } = cluster.statusOf(node.id);
   if (state !== "ready") return `is ${state}: ${reason}`;
   if (task.status.state !== "assigned") return undefined;
@@ -78,7 +81,9 @@ export function rejectUnstarted(slot: Slot): void {
     if (task.spec.desiredState !== "running" || task.status.state === "running" || hasEnded(task)) continue;
     const node = cluster.node(task.node);
     if (node === undefined) continue;
-    const startAsked = cluster.isReady(node.id) ? (task.status.startAsked ?? cluster.now) : undefined;
+    const isWaiting = task.spec.isHeld && task.status.state === "ready";
+    const startAsked =
+      cluster.isReady(node.id) && !isWaiting ? (task.status.startAsked ?? cluster.now) : undefined;
     const startWithinMs = startingMs + healthCheckMs(task, cluster.templateOf(task));
     const due = Math.max(startAsked ?? Number.POSITIVE_INFINITY, cluster.facts.leadsSince) + startWithinMs;
     slot.lookAgainAt(due);
@@ -87,6 +92,7 @@ export function rejectUnstarted(slot: Slot): void {
       slot.setStatus(task, {
         state: "rejected",
         message: `node ${node.hostname} has not started it within ${minutes} minutes`,
+        presumedEnd: { cause: "timeout" },
       });
     else if (startAsked !== task.status.startAsked) slot.setStatus(task, { startAsked });
   }
@@ -113,7 +119,11 @@ export function endUnstopped(slot: Slot): void {
     slot.lookAgainAt(due);
     if (task.status.state === "assigned") slot.lookAgainAt(task.status.changed + cluster.assignedMs); // see isIgnored()
     if (cluster.now >= due)
-      slot.setStatus(task, { state: "orphaned", message: "its node has not stopped it in time" });
+      slot.setStatus(task, {
+        state: "orphaned",
+        message: "its node has not stopped it in time",
+        presumedEnd: { cause: "timeout" },
+      });
     else if (stopAsked !== task.status.stopAsked) slot.setStatus(task, { stopAsked });
   }
 }

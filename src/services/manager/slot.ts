@@ -101,13 +101,19 @@ export class ServiceSlot extends Slot {
   }
 
   /**
-   * Adds a task as the service now describes it, in the place of `former`. The failures and the delay in `more` hold only for another
-   * attempt at the same configuration. A new configuration has not failed yet, and its update has to wait for its first attempt.
+   * Adds a task in the place of `former`. It gets the service's current configuration, unless a paused update has not reached this slot:
+   * a restart must not spread a configuration that has failed. The failure count and delay in `more` apply only to another attempt
+   * at the same configuration.
    */
   add(former?: TaskRecord, more: Partial<TaskSpec> = {}): void {
     const { cluster, service, key } = this;
     const id = cluster.facts.newId();
     const slot = typeof key === "number" ? key : 0;
+    const isOutdated = former !== undefined && former.spec.version === service.previous?.taskVersion;
+    const { template, version } =
+      isOutdated && service.update?.state === "paused"
+        ? former.spec
+        : { template: cluster.newTemplate(service).id, version: service.taskVersion };
     this.put(undefined, {
       id,
       name: taskName(service.spec.Name, slot, id),
@@ -116,27 +122,18 @@ export class ServiceSlot extends Slot {
       onlyNode: typeof key === "number" ? undefined : key,
       created: Math.max(cluster.now, (this.tasks.at(-1)?.created ?? 0) + 1), // after its predecessor, whatever clock that had
       spec: {
-        template: cluster.newTemplate(service).id,
-        version: service.taskVersion,
+        template,
+        version,
         serviceVersion: service.version,
         mustListen: former && mustListen(service, former),
         desiredState: "running",
         notBefore: 0,
         failures: 0,
         ...more,
-        ...(former?.spec.version !== service.taskVersion && { notBefore: 0, failures: 0 }),
+        ...(former?.spec.version !== version && { notBefore: 0, failures: 0 }),
       },
       status: { state: "pending", message: "", changed: cluster.now },
     });
-  }
-
-  /** Replaces a task by one as the service now describes it. With `startFirst`, the old one runs until the new one does. */
-  replace(task: TaskRecord, { startFirst }: { readonly startFirst: boolean }): void {
-    if (!startFirst) this.stop(task);
-    this.add(
-      task,
-      startFirst ? {} : { after: task.node === undefined ? (task.spec.after ?? task.id) : task.id },
-    );
   }
 }
 

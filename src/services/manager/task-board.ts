@@ -7,6 +7,7 @@ import {
   type TaskRecord,
   type UpdateProgress,
 } from "../records.ts";
+import type { Binding } from "../storage.ts";
 import { ClusterView, type OrchestratorFacts } from "./cluster-view.ts";
 import { ServiceSlot, Slot } from "./slot.ts";
 import type { TaskIndex } from "./task-index.ts";
@@ -23,6 +24,8 @@ export interface DueSlots {
 export class TaskBoard extends ClusterView {
   /** The updates that end, by the ids of their services. */
   readonly endedUpdates = new Map<Id, UpdateProgress>();
+  /** The volume bindings that this decision creates. */
+  readonly bindings: Binding[] = [];
   /** The services that have all their due slots on this board. */
   readonly completeServices: ServiceRecord[] = [];
   readonly #slots = new Map<Id, Map<SlotKey, Slot>>();
@@ -78,8 +81,7 @@ export class TaskBoard extends ClusterView {
   }
 
   /** Ends a service's update. With the state `rolling-back`, the service gets its former configuration. */
-  endUpdate(service: ServiceRecord, state: UpdateProgress["state"], message: string): void {
-    const changed = Math.max(this.now, service.updated);
-    this.endedUpdates.set(service.id, { state, message, since: service.version, changed });
+  endUpdate(service: ServiceRecord, update: UpdateProgress): void {
+    this.endedUpdates.set(service.id, { ...update, changed: this.now });
   }
 }

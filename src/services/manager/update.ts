@@ -1,4 +1,4 @@
-import { hasFailed, isStuck, type ServiceRecord, slotKey, type TaskRecord } from "../records.ts";
+import { hasEnded, hasFailed, isStuck, type ServiceRecord, slotKey, type TaskRecord } from "../records.ts";
 import { isWanted, type ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
@@ -18,7 +18,7 @@ export function isUpdating({ update }: Pick<ServiceRecord, "update">): boolean {
 export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const { update, taskVersion, spec } = service;
   if (update === undefined || !isUpdating(service)) return;
-  const { Parallelism, Delay, Order, FailureAction, Monitor } = spec.Update;
+  const { Parallelism, Delay, FailureAction, Monitor } = spec.Update;
   const { leadsSince, mostSlots } = board.facts;
   const isGoingBack = update.state === "rolling-back";
   const isNew = ({ spec: { version, serviceVersion } }: TaskRecord) =>
@@ -31,10 +31,17 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
     isStuck(task) ||
     (task.status.state === "complete" && spec.Restart.Condition === "any");
   const failures = slots.flatMap((tasks) => tasks.filter((task) => isNew(task) && isFailure(task)));
-  const [failed] = failures.sort(byAge);
+  // While there was no leader, no node could report a failure.
+  const monitoredUntil = ({ status }: TaskRecord) =>
+    Math.max(status.runningSince ?? Number.POSITIVE_INFINITY, leadsSince) + Monitor * 1000;
+  const [failed] = failures.filter((task) => task.status.changed <= monitoredUntil(task)).sort(byAge);
+  const outcome = failed && {
+    message: `task ${failed.name} failed: ${failed.status.message}`,
+    failure: { task: failed.name, version: service.version },
+  };
   if (failed !== undefined && (isGoingBack || FailureAction !== "continue")) {
     const state = FailureAction === "rollback" && !isGoingBack ? "rolling-back" : "paused";
-    board.endUpdate(service, state, `task ${failed.name} failed: ${failed.status.message}`);
+    board.endUpdate(service, { ...update, ...outcome, state });
     return;
   }
 
@@ -50,7 +57,6 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const failedSlots = new Set(failures.map(slotKey));
   const waitMs = (Monitor + (outdated.length === 0 ? 0 : Delay)) * 1000;
   const doneAt = (task: TaskRecord) => {
-    // While no manager led, no node could report a failure.
     if (task.status.state === "running")
       return Math.max(task.status.changed + waitMs, leadsSince + Monitor * 1000);
     const isOver = task.status.state === "complete" || failedSlots.has(slotKey(task));
@@ -60,33 +66,46 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const whole = board.slot(service, wholeService);
   for (const task of busy) whole.lookAgainAt(doneAt(task));
   if (outdated.length + busy.length === 0)
-    board.endUpdate(service, isGoingBack ? "rolled-back" : "completed", update.message);
+    board.endUpdate(service, { ...update, ...outcome, state: isGoingBack ? "rolled-back" : "completed" });
 
-  // A task that does not run serves nobody, so it need not wait for its turn.
-  const running = outdated.filter(({ status }) => status.state === "running");
-  const idle = outdated.filter(({ status }) => status.state !== "running");
+  // A slot that serves nobody need not wait for its turn.
+  const serving = new Set(
+    slots
+      .flat()
+      .filter((task) => isWanted(task) && task.status.state === "running")
+      .map(slotKey),
+  );
+  const due = dueFirst(board, outdated, busy.length > 0);
+  const running = due.filter((task) => serving.has(slotKey(task)));
+  const idle = due.filter((task) => !serving.has(slotKey(task)));
   const free = Parallelism === 0 ? running.length : Math.max(0, Parallelism - busy.length - idle.length);
-  const next = [...idle.sort(byAge), ...(free === 0 ? [] : running.sort(byAge).slice(0, free))];
-  for (const task of next.slice(0, mostSlots)) {
+  for (const task of [...idle, ...running.slice(0, free)].slice(0, mostSlots)) {
     const slot = board.slot(service, slotKey(task));
-    if (task.status.state === "running") slot.replace(task, { startFirst: Order === "start-first" });
-    else if (slot.wanted.at(-2)?.spec.version === taskVersion) slot.stop(task);
-    else slot.replace(task, { startFirst: false });
+    if (task.status.state !== "running") slot.stop(task);
+    if (slot.wanted.at(-1)?.spec.version !== taskVersion) slot.add(task); // a rollback may find the old task still running
   }
 }
 
-/** Stops the outdated tasks that have a successor already. They are left from a step with the order start-first, which may be stuck. */
-export function stopPredecessors(slot: ServiceSlot): void {
-  const { service } = slot;
-  if (!isUpdating(service) || service.spec.Update.Order !== "stop-first") return;
-  const { wanted } = slot;
-  const newest = wanted.at(-1);
-  if (newest?.spec.version !== service.taskVersion) return;
-  for (const task of wanted.filter(({ spec }) => spec.version !== service.taskVersion)) {
-    slot.stop(task);
-    if (newest.status.state === "pending") {
-      slot.setSpec(newest, { after: task.id });
-      slot.setStatus(newest, { message: "", refusedVersion: undefined });
-    }
-  }
+/**
+ * Orders the outdated tasks that can be replaced now: failed attempts first, then the oldest. A global service's tasks on paused or absent
+ * nodes would stall the update, so they wait until everything else is done.
+ */
+function dueFirst(board: TaskBoard, outdated: readonly TaskRecord[], isBusy: boolean): readonly TaskRecord[] {
+  const available = outdated.filter(
+    ({ onlyNode }) =>
+      onlyNode === undefined || (board.isReady(onlyNode) && board.node(onlyNode)?.availability === "active"),
+  );
+  const rank = ({ status }: TaskRecord) => Number(status.state === "running");
+  return (available.length > 0 || isBusy ? available : outdated).toSorted(
+    (a, b) => rank(a) - rank(b) || byAge(a, b),
+  );
+}
+
+/** When an update pauses, cancels the new tasks that have not taken over from the old ones. */
+export function cancelPausedStep(slot: ServiceSlot): void {
+  const { update, taskVersion } = slot.service;
+  if (update?.state !== "paused") return;
+  const [old, task] = [slot.wanted.at(-2), slot.wanted.at(-1)];
+  if (old === undefined || old.spec.version === taskVersion || task?.spec.version !== taskVersion) return;
+  if (task.node === undefined || task.spec.isHeld || hasEnded(task)) slot.stop(task);
 }

@@ -10,6 +10,7 @@ import {
   templateTable,
   type UpdateProgress,
 } from "../records.ts";
+import { bindingKey, bindingTable } from "../storage.ts";
 import { rollBackService, type ServiceParts } from "./put-service.ts";
 import type { Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
@@ -25,6 +26,8 @@ export function writeBoard(transaction: Transaction, board: TaskBoard, parts: Se
     leaveUnusedNetworks(transaction, board.index, service);
   }
   for (const [service, update] of board.endedUpdates) writeUpdate(transaction, parts, service, update);
+  for (const binding of board.bindings)
+    bindingTable.put(transaction, bindingKey(binding.service, binding.slot, binding.volume), binding);
   for (const slot of board.slots) {
     if (slot.tasks !== slot.stored) writeTasks(transaction, slot);
     writeBackends(transaction, slot);
@@ -41,7 +44,7 @@ function writeUpdate(transaction: Transaction, parts: ServiceParts, id: Id, upda
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;
   try {
-    if (update.state === "rolling-back") rollBackService(transaction, parts, service, update.message);
+    if (update.state === "rolling-back") rollBackService(transaction, parts, service, update);
     else serviceTable.put(transaction, id, { ...service, update });
   } catch (error) {
     if (!(error instanceof WeftError)) throw error;

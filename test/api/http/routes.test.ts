@@ -47,6 +47,7 @@ import {
   SandboxSummary,
   Secret,
   Service,
+  ServiceChange,
   ServiceProgress,
   StackChange,
   Task,
@@ -54,6 +55,7 @@ import {
   Trace,
   Version,
   Volume,
+  VolumeRelease,
   VolumeRemoval,
   WaitResult,
 } from "../../../src/api/index.ts";
@@ -416,7 +418,7 @@ const cases: readonly Case[] = [
     operation: "createService",
     ask: (client) => client.createService(sampleWebService.Spec),
     call: ["createService", sampleWebService.Spec],
-    answer: Created,
+    answer: ServiceChange,
   },
   {
     operation: "services",
@@ -568,6 +570,13 @@ const cases: readonly Case[] = [
   },
   { operation: "volume", ask: (client) => client.volume("data"), call: ["volume", "data"], answer: Volume },
   { operation: "removeVolume", ask: (client) => client.removeVolume("data"), call: ["removeVolume", "data"] },
+  { operation: "clusterVolumes", ask: (client) => client.clusterVolumes(), call: ["clusterVolumes", {}] },
+  {
+    operation: "releaseVolume",
+    ask: (client) => client.releaseVolume("data", { node: "node2" }),
+    call: ["releaseVolume", "data", "node2"],
+    answer: VolumeRelease,
+  },
   {
     operation: "pruneVolumes",
     ask: (client) => client.pruneVolumes({ filters: { label: ["a"] } }),

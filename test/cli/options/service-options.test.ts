@@ -39,7 +39,7 @@ async function updated(line: string): Promise<ServiceSpec | string> {
       service: async () => ({ ...sampleWebService, Spec: former }),
       updateService: async (_name, { Registries: _, ...changed }) => {
         spec = changed;
-        return { Id: sampleWebService.Id, Warnings: [] };
+        return { Id: sampleWebService.Id, Version: sampleWebService.Version, Warnings: [] };
       },
     },
   });
@@ -110,7 +110,13 @@ for (const [line, message] of [
 
 test("an update prints the daemon's warnings", async () => {
   const { stderr } = await weft(["service", "update", "-d", "--force", "web"], {
-    service: { updateService: async () => ({ Id: sampleWebService.Id, Warnings: ["a name is taken"] }) },
+    service: {
+      updateService: async () => ({
+        Id: sampleWebService.Id,
+        Version: sampleWebService.Version,
+        Warnings: ["a name is taken"],
+      }),
+    },
   });
   assert.equal(stderr, "weft: warning: a name is taken\n");
 });

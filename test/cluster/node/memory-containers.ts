@@ -1,5 +1,6 @@
 import { Events, type Id } from "../../../src/core/index.ts";
 import type { Timers } from "../../../src/gossip/index.ts";
+import type { StoredVolume } from "../../../src/services/agent/executor.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
 
 /** The container of a task on a host in memory. */
@@ -26,6 +27,10 @@ export interface ContainerEvent extends MemoryContainer {
 
 /** The containers of a host in memory. They outlive its daemon. */
 export class MemoryContainers {
+  /** The host's named volumes. */
+  readonly volumes = new Map<string, StoredVolume>();
+  /** Fires when a container has started. */
+  readonly starts = new Events<MemoryContainer>();
   /** Fires when a container has ended. */
   readonly ends = new Events<MemoryContainer>();
   /** The names of the sandboxes that were opened for tasks and may still exist. A crash can leave one without a container. */
@@ -57,7 +62,9 @@ export class MemoryContainers {
   }
 
   start({ id, service, slot, created, name, sandbox }: FilledTask): void {
-    this.#record("start", { task: id, service, slot, created, name, env: sandbox.Command.Env });
+    const container = { task: id, service, slot, created, name, env: sandbox.Command.Env };
+    this.#record("start", container);
+    this.starts.emit(container);
   }
 
   /** Ends a task's command. Does nothing if it does not run. */

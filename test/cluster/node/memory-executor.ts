@@ -1,6 +1,8 @@
+import type { VolumeCreate } from "../../../src/api/index.ts";
 import type { Controller, Sandbox } from "../../../src/cnm/index.ts";
 import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
-import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
+import { WeftError } from "../../../src/core/index.ts";
+import type { Executor, StoredVolume, TaskContainer } from "../../../src/services/agent/executor.ts";
 import { sandboxRequest } from "../../../src/services/agent/runtime-executor.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
 import type { DaemonLife } from "./daemon-life.ts";
@@ -59,7 +61,24 @@ export class MemoryExecutor implements Executor {
     return this.#init.containers.all().map(({ task }) => task);
   }
 
-  async pull(): Promise<void> {}
+  /** Every image exists, except those with the tag `typo`. */
+  async pull(image: string): Promise<void> {
+    if (image.endsWith(":typo")) throw new WeftError("IMAGE_UNAVAILABLE", "manifest unknown");
+  }
+
+  async volumes(): Promise<readonly StoredVolume[]> {
+    return [...this.#init.containers.volumes.values()];
+  }
+
+  async usersOf(): Promise<readonly string[]> {
+    return [];
+  }
+
+  async prepareVolume(volume: VolumeCreate): Promise<void> {
+    const { volumes } = this.#init.containers;
+    if (!volumes.has(volume.Name))
+      volumes.set(volume.Name, { ...volume, Engine: "weft", Driver: "local", Mountpoint: "" });
+  }
 
   async start(task: FilledTask): Promise<void> {
     const { containers, controller, life } = this.#init;

@@ -170,6 +170,7 @@ export class MemoryHost {
   /** Ends the daemon in order, as `weft down` does. The time passes meanwhile. */
   async stop(reason: "restart" | "shutdown" = "restart"): Promise<void> {
     const { node, agent } = this.#running;
+    if (reason === "shutdown" && agent !== undefined) await this.#cluster.during(agent.stopWriters());
     agent?.close();
     await this.#cluster.during(node.close(reason));
     await this.kill();

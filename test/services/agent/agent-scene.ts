@@ -291,6 +291,9 @@ export class AgentScene {
           () => remove(id),
         );
       },
+      volumes: async () => [],
+      usersOf: async () => [],
+      prepareVolume: async () => {},
       pull: (...request) => this.onPull(...request),
       start: async (task) => {
         const { id } = task;
@@ -308,14 +311,29 @@ export class AgentScene {
     if (route === fetchSecret) return { Data: btoa("password") };
     if (route === fetchLogin)
       return { Login: { Registry: "example.org", Username: "ann", Password: "secret" } };
-    for (const { Task, State, Message, IsUnreachable, Listeners } of TaskReports.parse(body).Tasks) {
+    for (const {
+      Task,
+      State,
+      Message,
+      IsUnreachable,
+      IsUnconfirmed,
+      Listeners,
+      Storage,
+    } of TaskReports.parse(body).Tasks) {
       this.#note(Message === "" ? State : `${State}${IsUnreachable ? ", unreachable" : ""}: ${Message}`);
       const task = ownTask(this.records, Task);
       if (task !== undefined)
         await this.putTask(task, {
           status: mayReturn(task)
-            ? { stillRuns: true }
-            : { state: State, message: Message, isUnreachable: IsUnreachable, listeners: Listeners },
+            ? { presumedEnd: { cause: "node-down", isRefuted: true } }
+            : {
+                state: State,
+                message: Message,
+                isUnreachable: IsUnreachable,
+                listeners: Listeners,
+                storage: Storage ?? task.status.storage,
+                presumedEnd: IsUnconfirmed && { cause: "timeout" },
+              },
         });
     }
     return undefined;

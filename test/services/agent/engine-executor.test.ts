@@ -22,7 +22,7 @@ dockerTest(
   async (_docker, host) => {
     host.engine.networks.set("1", { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
     for (const name of ["alike", "back"]) await host.createNetwork(name);
-    const executor = new EngineExecutor(host.engines, host.controller);
+    const executor = new EngineExecutor(host.engines, host.controller, { tryMount: async () => {} });
     await assert.rejects(executor.start(taskOn("app", "alike")), /Docker refuses the network alike/);
     await executor.start(taskOn("app", "back"));
     const marked = { DriverOpts: { "weft.publish": "true", "weft.name": "web.1" } };
@@ -41,7 +41,7 @@ dockerTest("an engine gets a task's fixed addresses on each of its networks", as
     { Network: "app", IPv4Address: "10.0.0.5" },
     { Network: "back", IPv6Address: "fd00::5" },
   ];
-  await new EngineExecutor(host.engines, host.controller).start({
+  await new EngineExecutor(host.engines, host.controller, { tryMount: async () => {} }).start({
     ...task,
     sandbox: { ...task.sandbox, Networks },
   });
@@ -84,13 +84,18 @@ dockerTest("a user's container is no task, whatever labels it has", async (_dock
     container("odd.abc", "abc"),
     container("web.1.aaaaaaaaaaaa", own),
   ];
-  assert.deepEqual(await new EngineExecutor(host.engines, host.controller).tasks(), [own]);
+  assert.deepEqual(
+    await new EngineExecutor(host.engines, host.controller, { tryMount: async () => {} }).tasks(),
+    [own],
+  );
 });
 
 engineTest("the tasks of Podman do not count as gone while its socket is", async (host) => {
   await host.createNetwork("app");
   const podmanSocket = "/not/there";
-  const executor = new EngineExecutor({ podmanSocket } as HostEngines, host.controller); // it reads nothing else of the engines
+  const executor = new EngineExecutor({ podmanSocket } as HostEngines, host.controller, {
+    tryMount: async () => {},
+  }); // it reads nothing else of the engines
   const serve = (name: string) =>
     host.controller
       .sandbox(name)

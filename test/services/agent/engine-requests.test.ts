@@ -40,7 +40,9 @@ async function podmanWith(t: TestContext, answers: Readonly<Record<string, unkno
 
 function executorAt(podmanSocket: string): EngineExecutor {
   const controller: Pick<Controller, "sandboxes"> = { sandboxes: () => [] };
-  return new EngineExecutor({ podmanSocket } as HostEngines, controller as Controller); // the executor uses nothing else
+  return new EngineExecutor({ podmanSocket } as HostEngines, controller as Controller, {
+    tryMount: async () => {},
+  }); // the executor uses nothing else
 }
 
 test("a host without an engine has no tasks, and says how to get an engine", async () => {
@@ -146,8 +148,7 @@ test("a container that has ended has its status at once, and one that never ran 
 
 test("a volume that the engine has with other options is refused before the container exists", async (t) => {
   const Options = { type: "tmpfs", device: "tmpfs" };
-  const Mounts = [{ Type: "volume", Source: "data", Target: "/data", Volume: { Options } }] as const;
-  const withVolume = taskRecord({}, { Sandbox: { Command: { Image: "box", Mounts: [...Mounts] } } });
+  const volume = { Name: "data", Options, Labels: {} };
   for (const [found, expected] of [
     [{ ...Options, SIZE: "0" }, /^started$/],
     [null, /other options: choose another name, or run podman volume rm data/],
@@ -156,6 +157,6 @@ test("a volume that the engine has with other options is refused before the cont
       "POST /volumes/create": { Options: found },
       "POST /containers/create": { Id: "c1" },
     });
-    assert.match(await executor.start(withVolume).then(() => "started", String), expected);
+    assert.match(await executor.prepareVolume(volume).then(() => "started", String), expected);
   }
 });

@@ -22,6 +22,7 @@ containerTest(
     };
     const { registry, manager } = fixture;
     const executor = new RuntimeExecutor({
+      volumes: { existing: () => [], createVolume: () => assert.fail(), tryMount: () => assert.fail() },
       registry,
       manager,
       host,

@@ -152,7 +152,12 @@ test("a task whose disk is full is tried again, and has failed after 20 errors",
   const { scene } = await started(taskRecord(), (one) => {
     one.faults.start = new WeftError("DISK_FULL", "no room");
   });
-  assert.deepEqual(await scene.after(60_000), ["0 preparing", "27000 failed: no room"]);
+  // The second report confirms that no container is running.
+  assert.deepEqual(await scene.after(60_000), [
+    "0 preparing",
+    "27000 failed: no room",
+    "28500 failed: no room",
+  ]);
 });
 
 test("a report waits for a manager, and a restored manager hears it again", async () => {
@@ -225,7 +230,15 @@ test("an engine runs only tasks with an image, only if it was added, and none th
     [{ Image: "box" }, true, true, "runtime"],
     [{ Args: ["serve"], Rootfs: "/" }, true, false, "runtime"],
   ] satisfies [object, boolean, boolean, string][]) {
-    const unused = { tasks: assert.fail, pull: assert.fail, find: assert.fail, start: () => assert.fail() };
+    const unused = {
+      tasks: assert.fail,
+      volumes: assert.fail,
+      usersOf: assert.fail,
+      prepareVolume: () => assert.fail(),
+      pull: assert.fail,
+      find: assert.fail,
+      start: () => assert.fail(),
+    };
     const executors = { runtime: { ...unused, has: () => isBegun }, engine: { ...unused, isAdded } };
     const chosen = executorFor(executors, taskRecord({}, { Sandbox: { Command } }));
     assert.equal(chosen === executors.engine ? "engine" : "runtime", expected);

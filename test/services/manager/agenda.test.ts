@@ -39,7 +39,15 @@ const settings: fc.Arbitrary<Partial<ServiceSpecInput>> = fc.record(
     MaxReplicasPerNode: fc.nat(2),
     Reservations: fc.record({ Memory: fc.constantFrom(0, 1000, 2000) }),
     Ports: fc.constantFrom([], [{ Target: 80, Published: 80, Mode: "host" as const }]),
-    Sandbox: fc.constantFrom("serve", "other", "fail").map((program) => ({ Command: { Args: [program] } })),
+    Sandbox: fc.record({
+      Command: fc.record({
+        Args: fc.constantFrom(["serve"], ["other"], ["fail"]),
+        Mounts: fc.subarray([
+          { Type: "volume" as const, Source: "data", Target: "/data" },
+          { Type: "bind" as const, Source: "/shared", Target: "/shared" },
+        ]),
+      }),
+    }),
     Update: fc.record({
       Parallelism: fc.nat(2),
       Order: fc.constantFrom("start-first" as const, "stop-first" as const),

@@ -112,10 +112,7 @@ test("an update whose first task fails pauses or goes back", async () => {
     await world.run(120_000);
     const [service] = world.services.all();
     assert.equal(service?.update?.state, state);
-    assert.match(
-      service.update.message,
-      FailureAction === "continue" ? /^$/ : /^task web\.\d\..* exit status 1$/,
-    );
+    assert.match(service.update.message, /^task web\.\d\..* exit status 1$/);
     assert.deepEqual(service.spec.Sandbox.Command.Args, [program]);
     assert.equal(world.running.length, 3);
   }
@@ -164,14 +161,14 @@ test("an update goes step by step, although the manager that took it has a later
   assert.equal(world.running.filter(({ spec }) => spec.version === 1).length, 3);
 });
 
-test("a mistyped constraint costs one task, and a rollback undoes it even after scaling", async () => {
+test("a mistyped constraint stops no task, and a rollback undoes it even after scaling", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 3 });
   await world.run(2000);
   await world.put({ Constraints: ["node.labels.zone==typo"] });
   await world.run(20_000);
   const kept = world.running;
-  assert.equal(kept.length, 2);
+  assert.equal(kept.length, 3);
   assert.match(
     world.services.status(world.services.all())[0]?.problems.join() ?? "",
     /fulfils its constraints/,

@@ -13,6 +13,7 @@ import type { ServiceParts } from "../../../src/services/manager/put-service.ts"
 import { Services } from "../../../src/services/manager/services.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
 import { digestOf, hasEnded, mayReturn } from "../../../src/services/records.ts";
+import { mayPersistWrites, volumeKind } from "../../../src/services/storage.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 
@@ -122,7 +123,7 @@ export class ServiceWorld {
       await this.store.transact((transaction) => {
         for (const { id } of this.nodes) {
           const silence: NodeStatus | undefined = this.silent.has(id)
-            ? { state: "down", reason: "its host does not answer" }
+            ? { state: "down", reason: "its host does not answer", isUnreachable: true }
             : this.statuses.get(id);
           if (silence === undefined) silenceTable.delete(transaction, id);
           else if (!deepEqual(silence, silenceTable.get(transaction, id)))
@@ -160,9 +161,10 @@ export class ServiceWorld {
     const { state } = task.status;
     if (node === undefined || this.silent.has(node) || this.statuses.has(node)) return;
     if (mayReturn(task)) return this.#report(node, id, "running");
-    if (hasEnded(task)) return;
+    if (hasEnded(task)) return task.status.presumedEnd && this.#report(node, id, "shutdown");
     if (desiredState === "shutdown") return this.#report(node, id, "shutdown");
-    if (state !== "assigned") return;
+    if (task.spec.isHeld) return state === "assigned" ? this.#prepare(node, task) : undefined;
+    if (state !== "assigned" && state !== "ready") return;
     const fault = this.fault(task);
     const Message = this.deafness(task);
     if (Message !== "" && task.spec.mustListen?.except.includes("80/tcp") === false)
@@ -176,6 +178,15 @@ export class ServiceWorld {
     await (fault === undefined
       ? this.#report(node, id, "running")
       : this.#report(node, id, this.faultState, fault));
+  }
+
+  #prepare(node: Id, { id, sandbox: { Command } }: FilledTask): Promise<void> {
+    if (Command.Image?.endsWith(":typo")) return this.#report(node, id, "rejected", "manifest unknown");
+    const Storage = Command.Mounts.map((mount) => {
+      if (!mayPersistWrites(mount)) return "disposable";
+      return mount.Type === "bind" ? "directory" : volumeKind(mount.Volume);
+    });
+    return this.services.report(node, { Tasks: [{ Task: id, State: "ready", Message: "", Storage }] });
   }
 
   async #report(

@@ -37,7 +37,7 @@ test("an orphan stays a backend and may return, until there is a reason to give 
     assert.deepEqual([scene.task()?.status.state, world.running, isBackend()], ["orphaned", [], true]);
     await act(scene);
     await world.run(2000);
-    assert.equal(isBackend(), reason === "nothing", reason);
+    assert.equal(isBackend(), reason === "nothing" || reason === "an update", reason);
     world.silent.clear();
     await world.run(10_000);
     assert.equal(
@@ -125,7 +125,7 @@ test("a ready node that does not stop a task loses its backend at once, and hold
 });
 
 for (const State of ["preparing", "starting"] as const)
-  test(`a task that stays ${State} pauses the update with the reason, and goes to another node`, async () => {
+  test(`a task that stays ${State} pauses the update with the reason, and leaves the old task running`, async () => {
     const { world, first, node } = await oneTask(false);
     await world.changeNode(first, { availability: "pause" });
     world.statuses.set(node.id, { state: "ready", reason: "" }); // it does only what this test reports
@@ -143,7 +143,10 @@ for (const State of ["preparing", "starting"] as const)
     await world.run(10_000);
     assert.equal(update()?.state, "paused");
     assert.match(update()?.message ?? "", /node host2 has not started it within 35 minutes$/);
-    assert.ok(world.running.some((task) => task.node === first.id));
+    assert.deepEqual(
+      world.running.map(({ spec }) => spec.version),
+      [1],
+    );
   });
 
 test("the time for a start counts only while the node is ready, and allows for an image's own health check", async () => {

@@ -137,14 +137,10 @@ const withMount = (Type: string, Source: string, more = {}) => ({
 });
 const data = withMount("volume", "data");
 const warnings: readonly (readonly [object, RegExp])[] = [
-  [{ Sandbox: data }, /^the data in volume data does not move with service web/],
-  [{ Sandbox: data, Constraints: ["node.platform.os==linux", "node.hostname!=host1"] }, /does not move/],
-  [{ Sandbox: data, Constraints: ["node.labels.zone == A"] }, /^$/],
-  [{ Sandbox: data, Constraints: ["node.role==manager"] }, /^$/],
-  [{ Sandbox: data, Replicas: 0 }, /^$/],
-  [{ Sandbox: data, Mode: "global" }, /^$/],
-  [{ Sandbox: withMount("volume", "") }, /^$/],
-  [{ Sandbox: withMount("volume", "data", { Volume: { Options: { type: "nfs4" } } }) }, /^$/],
+  [{ Sandbox: data }, /^$/],
+  [{ Sandbox: data, Update: { Order: "start-first" } }, /two tasks of service web write to data/],
+  [{ Sandbox: withMount("volume", "data", { ReadOnly: true }), Update: { Order: "start-first" } }, /^$/],
+  [{ Sandbox: withMount("volume", ""), Update: { Order: "start-first" } }, /^$/],
   [{ Sandbox: withMount("bind", "/var/run/docker.sock") }, /--discovery-socket/],
   [{ Sandbox: withMount("bind", "/run/docker.sock") }, /--discovery-socket/],
   [{ Sandbox: withMount("bind", "/run/weft/discovery/docker.sock") }, /answers only on managers/],

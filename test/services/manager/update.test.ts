@@ -195,7 +195,7 @@ test("a new leader watches a new task for the whole monitor time", async () => {
   assert.equal(updateOf(world).state, "completed");
 });
 
-test("a request that changes nothing after a rollback comes after this rollback", async () => {
+test("a request that changes nothing after a rollback has a later version than the failure", async () => {
   const world = await worldOf(1);
   await world.put({ Update: { FailureAction: "rollback" } });
   await world.run(2000);
@@ -205,10 +205,118 @@ test("a request that changes nothing after a rollback comes after this rollback"
   const before = world.services.find("web");
   assert.equal(before.update?.state, "rolled-back");
 
-  world.now = before.created; // another manager's clock is behind
   await world.put({});
-  assert.deepEqual(world.services.find("web"), { ...before, updated: updateOf(world).changed + 1 });
-  world.now += 60_000;
+  assert.deepEqual([world.services.find("web").version, updateOf(world).failure?.version], [3, 2]);
+});
+
+const image = (Image: string) => ({ Sandbox: { Command: { Image } } });
+const idsOf = ({ running }: ServiceWorld) => running.map(({ id }) => id).sort();
+
+for (const Mode of ["replicated", "global"] as const)
+  for (const FailureAction of ["pause", "continue", "rollback"] as const)
+    test(`a mistyped image stops no task of a ${Mode} service with ${FailureAction}, and neither does the fix`, async () => {
+      const world = await worldOf(2);
+      await world.put({ ...image("app:1"), Mode, Update: { FailureAction, Parallelism: 0 } });
+      await world.run(2000);
+      const before = idsOf(world);
+      await world.put(image("app:typo"));
+      await world.run(20_000);
+      assert.deepEqual([idsOf(world), updateOf(world).failure?.version], [before, 2]);
+      await world.put(image("app:1"));
+      await world.run(20_000);
+      assert.deepEqual([idsOf(world), world.services.status()[0]?.isSettled], [before, true]);
+    });
+
+test("after an update that failed everywhere, the next one still replaces one task at a time", async () => {
+  const world = await worldOf(1);
+  await world.put({ ...image("app:1"), Replicas: 3, Update: { FailureAction: "continue" } });
+  await world.run(2000);
+  await world.put(image("app:typo"));
+  await world.run(20_000);
+  await world.put(image("app:2"));
+  world.onStep = () => assert.ok(world.running.length >= 2);
+  await world.run(40_000);
+  assert.deepEqual([updateOf(world).state, updateOf(world).failure], ["completed", undefined]);
+});
+
+for (const cause of ["a crash", "a dead host", "a drain"])
+  test(`while an update is paused, ${cause} restarts the old configuration`, async () => {
+    const world = await worldOf(2);
+    await world.put(image("app:1"));
+    await world.run(2000);
+    await world.put(image("app:typo"));
+    await world.run(5000);
+    const [task = assert.fail()] = world.running;
+    const node = world.nodes.find(({ id }) => id === task.node) ?? assert.fail();
+    if (cause === "a crash") await world.fail(task);
+    else if (cause === "a drain") await world.changeNode(node, { availability: "drain" });
+    else world.silent.add(node.id);
+    await world.run(10_000);
+    assert.deepEqual(
+      world.running.map(({ id, sandbox }) => [id === task.id, sandbox.Command.Image]),
+      [[false, "app:1"]],
+    );
+  });
+
+test("a task is replaced in place although it holds the node's port, memory and only replica", async () => {
+  const world = await worldOf(0);
+  for (let i = 0; i < 2; i++)
+    await world.addNode({ machine: { architecture: "amd64", memory: 1000, cpus: 1 } });
+  await world.put({
+    Ports: [{ Published: 80, Target: 80, Mode: "host" }],
+    Reservations: { Memory: 1000 },
+    MaxReplicasPerNode: 1,
+  });
+  await world.run(2000);
+  const node = world.running[0]?.node;
+  await world.put(changed);
+  await world.run(10_000);
+  assert.deepEqual([updated(world), world.running[0]?.node], [1, node]);
+});
+
+for (const absence of ["paused", "away", "unready", "down"] as const)
+  test(`a global update goes around a node that is ${absence}, and reaches it when it returns`, async () => {
+    const world = await worldOf(3);
+    await world.put({ Mode: "global" });
+    await world.run(2000);
+    for (const [at, node] of world.nodes.entries()) {
+      const versions = () =>
+        world.running.filter(({ sandbox }) => sandbox.Command.Args[0] === `v${at}`).length;
+      if (absence === "paused") await world.changeNode(node, { availability: "pause" });
+      else world.statuses.set(node.id, { state: absence, reason: "test" });
+      await world.put({ Sandbox: { Command: { Args: [`v${at}`] } } });
+      await world.run(25_000);
+      assert.equal(versions(), 2);
+      if (absence !== "down") {
+        assert.deepEqual([updateOf(world).state, world.running.length], ["updating", 3]);
+        assert.match(problemsOf(world).join(), new RegExp(`node ${node.hostname} is`));
+      }
+      world.statuses.clear();
+      await world.changeNode(node, { availability: "active" });
+      await world.run(10_000);
+      assert.deepEqual([versions(), updateOf(world).state], [3, "completed"]);
+    }
+  });
+
+test("a task that fails after its monitor period does not pause the update", async () => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 2, Update: { Monitor: 2, Delay: 20 } });
+  await world.run(2000);
+  await world.put(changed);
+  await world.run(10_000);
+  await endNew(world, "failed");
+  await world.run(60_000);
+  assert.deepEqual(
+    [updateOf(world).state, updateOf(world).failure, updated(world)],
+    ["completed", undefined, 2],
+  );
+});
+
+test("a new service is stable only after its tasks have outlasted the monitor period", async () => {
+  const world = await worldOf(1);
   await world.put({});
-  assert.equal(world.services.find("web").updated, updateOf(world).changed + 1);
+  await world.run(4000);
+  assert.equal(world.services.status()[0]?.isStable, false);
+  await world.run(2000);
+  assert.equal(world.services.status()[0]?.isStable, true);
 });

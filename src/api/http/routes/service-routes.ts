@@ -1,7 +1,7 @@
 import { z } from "zod";
 import {
-  Created,
   Service,
+  ServiceChange,
   ServiceProgress,
   ServiceProgressRequest,
   ServiceRequest,
@@ -18,7 +18,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     operation: "createService",
     summary: "Creates a service. Its tasks start soon after.",
     body: ServiceRequest,
-    answer: { kind: "json", status: 201, schema: Created },
+    answer: { kind: "json", status: 201, schema: ServiceChange },
     run: ({ services }, { body }) => services.createService(body),
   }),
   route({
@@ -89,7 +89,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
       version: z.coerce.number().int().meta({ description: "The version that the change is based on." }),
     }),
     body: ServiceRequest,
-    answer: { kind: "json", status: 200, schema: Created },
+    answer: { kind: "json", status: 200, schema: ServiceChange },
     run: ({ services }, { reference, query, body }) => services.updateService(reference, body, query.version),
   }),
   route({
@@ -97,7 +97,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     path: "/v1/services/{service}/rollback",
     operation: "rollBackService",
     summary: "Gives a service the configuration back that it had before the last change.",
-    answer: { kind: "nothing" },
+    answer: { kind: "json", status: 200, schema: ServiceChange },
     run: ({ services }, { reference }) => services.rollBackService(reference),
   }),
   route({

@@ -1,8 +1,8 @@
 import { z } from "zod";
-import { Volume, VolumeCreate, VolumeRemoval } from "../../schema/index.ts";
+import { NodeVolumes, Volume, VolumeCreate, VolumeRelease, VolumeRemoval } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, route } from "../route.ts";
 
-/** Routes for the host's named volumes. */
+/** Routes for named volumes. */
 export const volumeRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",
@@ -46,5 +46,25 @@ export const volumeRoutes: readonly AnyRoute[] = [
     query: z.strictObject({ filters: FiltersText }),
     answer: { kind: "json", status: 200, schema: VolumeRemoval },
     run: ({ volumes }, { query }) => volumes.pruneVolumes(query.filters),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/cluster/volumes",
+    operation: "clusterVolumes",
+    summary: "Lists the volumes of every node, including those of Docker and Podman.",
+    query: z.strictObject({ filters: FiltersText }),
+    answer: { kind: "list", item: NodeVolumes },
+    run: ({ services }, { query }) => services.clusterVolumes(query.filters),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/cluster/volumes/{volume}/release",
+    operation: "releaseVolume",
+    summary: "Lets the tasks that are bound to a volume run on other nodes. Moves and deletes no data.",
+    query: z.strictObject({
+      node: z.string().optional().meta({ description: "Required if the volume is bound on several nodes." }),
+    }),
+    answer: { kind: "json", status: 200, schema: VolumeRelease },
+    run: ({ services }, { reference, query }) => services.releaseVolume(reference, query.node),
   }),
 ];

@@ -1,0 +1,111 @@
+// The node's side of persistent data: what a task's mounts really are, and which volumes the node has.
+
+import { opendirSync } from "node:fs";
+import { stat } from "node:fs/promises";
+import { resolve } from "node:path";
+import type { Mount } from "../../api/index.ts";
+import { longestMessage } from "../../cluster/index.ts";
+import { messageOf, WeftError } from "../../core/index.ts";
+import type { FilledTask } from "../placeholders.ts";
+import type { NodeVolume, StorageKind } from "../protocol.ts";
+import { mayPersistWrites, volumeKind } from "../storage.ts";
+import type { Executor, Executors, StoredVolume } from "./executor.ts";
+
+/**
+ * Checks that a task's mounts will work, creates its new volumes, and returns the kind of each mount. Throws INVALID_OPTION for a
+ * missing host path, VOLUME_NOT_FOUND for a bound volume that has disappeared, and the executor's errors.
+ */
+export async function prepareMounts(
+  { sandbox, spec }: FilledTask,
+  executor: Executor,
+  hostname: string,
+): Promise<StorageKind[]> {
+  const { Mounts, Devices = [], Rootfs } = sandbox.Command;
+  for (const { Source } of Devices) await isDirectory("device", Source);
+  if (Rootfs !== "") await isDirectory("rootfs", Rootfs);
+  const named = Mounts.filter(({ Type, Source }) => Type === "volume" && Source !== "");
+  const existing = new Map(
+    (named.length === 0 ? [] : await executor.volumes()).map((volume) => [volume.Name, volume]),
+  );
+  const missing = spec.requiredVolumes?.find((name) => !existing.has(name));
+  if (missing !== undefined)
+    throw new WeftError(
+      "VOLUME_NOT_FOUND",
+      `volume ${missing} has disappeared from node ${hostname}. Restore it, or start over with an empty volume: weft volume release --node ${hostname} ${missing}`,
+    );
+
+  const kindOf = async (mount: Mount): Promise<StorageKind> => {
+    const isFile =
+      mount.Type === "bind" && !(await isDirectory("bind source", mount.Source, mount.CreateSource));
+    if (isFile || !mayPersistWrites(mount)) return "disposable";
+    if (mount.Type === "bind") return "directory";
+    const volume = existing.get(mount.Source);
+    // A volume keeps the labels that it was created with, so a service's own labels take precedence.
+    return volume === undefined
+      ? volumeKind(mount.Volume)
+      : kindOfVolume({ ...volume, Labels: mount.Volume?.Labels ?? volume.Labels });
+  };
+  const kinds = await Promise.all(Mounts.map(kindOf));
+  for (const { Source, Volume } of named)
+    await executor.prepareVolume({ Name: Source, Labels: {}, Options: {}, ...Volume });
+  return kinds;
+}
+
+async function isDirectory(what: string, path: string, isCreatedAtStart = false): Promise<boolean> {
+  try {
+    return (await stat(path)).isDirectory();
+  } catch (cause) {
+    const isMissing = cause instanceof Error && "code" in cause && cause.code === "ENOENT";
+    if (isMissing && isCreatedAtStart) return true;
+    throw new WeftError(
+      "INVALID_OPTION",
+      isMissing ? `${what} path does not exist: ${path}` : `cannot use ${what} ${path}: ${messageOf(cause)}`,
+      { cause },
+    );
+  }
+}
+
+/** Volume plugins exist to attach remote storage. */
+function kindOfVolume(volume: StoredVolume): StorageKind {
+  return volume.Driver === "local" ? volumeKind(volume) : "network";
+}
+
+/** Lists the image's `VOLUME` paths that get an anonymous volume, for a report. Mounting a parent directory does not prevent that. */
+export function unmountedVolumes(
+  { sandbox }: FilledTask,
+  declared: readonly string[] = [],
+): string | undefined {
+  const targets = sandbox.Command.Mounts.map(({ Target }) => resolve("/", Target));
+  const paths = declared.filter((path) => !targets.includes(resolve("/", path)));
+  return paths.length === 0 ? undefined : paths.join(", ").slice(0, longestMessage);
+}
+
+/** Returns this node's volumes in all executors. With `names`, returns only those, and does not look up their users. */
+export async function nodeVolumes(
+  { runtime, engine }: Executors,
+  names: readonly string[] | undefined,
+): Promise<readonly NodeVolume[]> {
+  const executors = engine.isAdded ? [engine, runtime] : [runtime];
+  const found: NodeVolume[] = [];
+  for (const executor of executors)
+    for (const volume of await executor.volumes()) {
+      const { Name, Labels, Engine } = volume;
+      if (names?.includes(Name) === false) continue;
+      const UsedBy = names === undefined ? [...(await executor.usersOf(Name))] : [];
+      const [Kind, IsEmpty] = [kindOfVolume(volume), isEmpty(volume)];
+      found.push({ Name, Labels, Engine, RunsImages: executor === executors[0], Kind, IsEmpty, UsedBy });
+    }
+  return found;
+}
+
+function isEmpty({ Driver, Options, Mountpoint }: StoredVolume): boolean {
+  if (Driver !== "local" || Options.device !== undefined) return false; // it may not be mounted now
+  try {
+    const directory = opendirSync(Mountpoint);
+    const first = directory.readSync();
+    directory.closeSync();
+    return first === null;
+  } catch {
+    return false; // when in doubt, it has data
+  }
+}

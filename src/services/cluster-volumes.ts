@@ -1,0 +1,199 @@
+// The operations that ask all nodes for their volumes. storage.ts explains bindings and claims.
+
+import type { ClusterVolume, Filters, NodeVolumes, ServiceSpec, VolumeRelease } from "../api/index.ts";
+import { type ClusterNode, nodeTable } from "../cluster/index.ts";
+import { type Id, WeftError } from "../core/index.ts";
+import type { StoreReader } from "../store/index.ts";
+import { checkVolume, volumeFilter } from "../volumes/index.ts";
+import { Services } from "./manager/services.ts";
+import { checkVolumePlacement } from "./manager/volume-checks.ts";
+import { type NodeVolume, volumesQuestion } from "./protocol.ts";
+import { hasEnded, mayReturn, type ServiceRecord, taskKey, taskTable } from "./records.ts";
+import {
+  type Binding,
+  bindingKey,
+  bindingTable,
+  type Claim,
+  type Claims,
+  claimTable,
+  localVolumes,
+  putClaims,
+  statefulSlots,
+} from "./storage.ts";
+
+const allNodes = { nodes: "all", silenceMs: 15_000 } as const;
+/** Stands in for the ID of a service that does not exist yet. */
+const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
+
+/** What the nodes have reported. There is a warning for each node that has not responded. */
+interface Survey {
+  readonly claims: Claims;
+  readonly warnings: readonly string[];
+}
+
+/** Looks for existing copies of the volumes that services are not bound to yet. Asks no node if there are none. */
+export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<Survey> {
+  const users = new Map<string, ServiceSpec>();
+  for (const spec of specs)
+    for (const slot of statefulSlots({ id: noId, spec }))
+      for (const { name } of localVolumes({ id: noId, spec }, slot))
+        if (!bindingTable.has(node.manager.store, bindingKey(spec.Name, slot, name))) users.set(name, spec);
+  return survey(node, users);
+}
+
+/** `users` has a service for each volume name. A copy counts only in the engine that would run this service. */
+async function survey(
+  { manager, questions }: ClusterNode,
+  users: ReadonlyMap<string, ServiceSpec | undefined>,
+): Promise<Survey> {
+  const names = [...users.keys()];
+  const responses = names.length === 0 ? [] : await questions.collect(volumesQuestion, { names }, allNodes);
+  const isUsable = ({ Name, Engine, RunsImages, Kind }: NodeVolume) => {
+    const command = users.get(Name)?.Sandbox.Command;
+    return (
+      Kind !== "disposable" &&
+      (command !== undefined && command.Image === undefined ? Engine === "weft" : RunsImages)
+    );
+  };
+  const claimsFor = (name: string) =>
+    responses.flatMap(({ node, items, failure }): readonly Claim[] => {
+      if (failure !== undefined)
+        return (claimTable.get(manager.store, name) ?? []).filter((claim) => claim.node === node);
+      const volume = items.find((item) => item.Name === name && isUsable(item));
+      if (volume === undefined) return [];
+      if (volume.Kind === "network") return [{ node, content: "network" }];
+      return [{ node, content: volume.IsEmpty ? "empty" : "data" }];
+    });
+  return {
+    claims: new Map(names.map((name) => [name, claimsFor(name)])),
+    warnings: responses
+      .filter(({ failure }) => failure !== undefined)
+      .map(
+        ({ hostname, failure }) =>
+          `could not check whether node ${hostname} already has volume ${names.join(", ")}: ${failure}`,
+      ),
+  };
+}
+
+/** Lists each node's volumes, and the bound volumes that no node has reported. Throws NOT_A_MANAGER and INVALID_OPTION. */
+export async function listVolumes(
+  { manager, questions }: ClusterNode,
+  filters: Filters,
+): Promise<readonly NodeVolumes[]> {
+  const passes = volumeFilter(filters);
+  const responses = await questions.collect(volumesQuestion, {}, allNodes);
+  const bindings = bindingTable.list(manager.store);
+  const removed = new Map(
+    bindings
+      .filter(({ node }) => !nodeTable.has(manager.store, node.id))
+      .map(({ node }) => [node.id, node.hostname]),
+  );
+  const ofRemoved = Array.from(removed, ([node, hostname]) => ({
+    node,
+    hostname,
+    items: [],
+    failure: undefined,
+  }));
+  return [...responses, ...ofRemoved].map(({ node, hostname, items, failure }) => {
+    const bound = bindings.filter((binding) => binding.node.id === node);
+    const row = (Name: string, found?: NodeVolume): ClusterVolume => ({
+      Name,
+      Labels: found?.Labels ?? {},
+      Engine: found?.Engine ?? "",
+      Status: found ? "present" : failure !== undefined || removed.has(node) ? "unknown" : "missing",
+      UsedBy: found?.UsedBy ?? [],
+      BoundTo: bound.filter(({ volume }) => volume === Name).map(({ service, slot }) => `${service}.${slot}`),
+    });
+    const absent = new Set(
+      bound.map(({ volume }) => volume).filter((name) => !items.some(({ Name }) => Name === name)),
+    );
+    const Items = [...items.map((item) => row(item.Name, item)), ...Array.from(absent, (name) => row(name))]
+      .filter((volume) => passes({ ...volume, UsedBy: [...volume.UsedBy, ...volume.BoundTo] }))
+      .sort((a, b) => a.Name.localeCompare(b.Name));
+    return { Node: hostname, Items, Failure: failure };
+  });
+}
+
+/**
+ * Removes a volume's bindings on one node. Its tasks then go to another node that has the volume, or start with an empty one. Throws
+ * INVALID_NAME, VOLUME_NOT_FOUND, VOLUME_CONFLICT if the old or the new node is ambiguous, and VOLUME_IN_USE.
+ */
+export async function releaseVolume(
+  node: ClusterNode,
+  name: string,
+  hostname: string | undefined,
+): Promise<VolumeRelease> {
+  checkVolume({ Name: name, Options: {} });
+  const { store } = node.manager;
+  const services = Services.of(node.manager);
+  const holder = findHolder(store, name, hostname);
+  const mounts = (service: ServiceRecord, slot: number) =>
+    localVolumes(service, slot, holder).some((volume) => volume.name === name);
+  const users = () =>
+    services
+      .all()
+      .filter(
+        (service) =>
+          service.spec.Mode !== "global" &&
+          [1, ...statefulSlots(service)].some((slot) => mounts(service, slot)),
+      );
+  const { claims } = await survey(node, new Map([[name, users()[0]?.spec]]));
+  const copies = (claims.get(name) ?? []).filter((claim) => claim.node !== holder.id);
+
+  const affected = users();
+  await store.transact(
+    (transaction) => {
+      for (const { service, slot, node } of bindingTable.find(transaction, "volume", name))
+        if (node.id === holder.id) bindingTable.delete(transaction, bindingKey(service, slot, name));
+      putClaims(transaction, new Map([[name, copies]]));
+      for (const service of affected)
+        for (const task of services.index.tasksOf(service.id).filter(({ slot }) => mounts(service, slot))) {
+          const { spec } = task;
+          if (task.node === undefined)
+            taskTable.put(transaction, taskKey(task), { ...task, spec: { ...spec, notBefore: 0 } });
+          if (task.node !== holder.id || spec.desiredState !== "running") continue;
+          // No task may continue to write there, because nothing would keep its replacement with that data.
+          if (mayReturn(task) || spec.isHeld)
+            taskTable.put(transaction, taskKey(task), {
+              ...task,
+              spec: { ...spec, desiredState: "shutdown" },
+            });
+          else if (!hasEnded(task))
+            throw new WeftError(
+              "VOLUME_IN_USE",
+              `volume ${name} is in use by task ${task.name}. Run weft service scale ${service.spec.Name}=0 first`,
+            );
+        }
+      // A service with several volumes is released one volume at a time, so only an unclear choice of copy is an error here.
+      if (copies.length > 1) for (const service of affected) checkVolumePlacement(transaction, service);
+    },
+    { afterWatchers: true },
+  );
+  return { Node: holder.hostname, Copies: copies.map((claim) => node.questions.hostnameOf(claim.node)) };
+}
+
+/** Returns the node that keeps a volume's tasks, by a binding or else by a claim. */
+function findHolder(reader: StoreReader, volume: string, wanted: string | undefined): Binding["node"] {
+  const isWanted = ({ id, hostname }: Binding["node"]) =>
+    wanted === undefined || hostname === wanted || (wanted.length >= 12 && id.startsWith(wanted));
+  const bound = bindingTable
+    .find(reader, "volume", volume)
+    .map(({ node }) => nodeTable.get(reader, node.id) ?? node)
+    .filter(isWanted);
+  const claimed = (claimTable.get(reader, volume) ?? [])
+    .flatMap(({ node }) => nodeTable.get(reader, node) ?? [])
+    .filter(isWanted);
+  const holders = bound.length > 0 ? bound : claimed;
+  const names = new Set(holders.map(({ hostname }) => hostname));
+  if (holders[0] === undefined)
+    throw new WeftError(
+      "VOLUME_NOT_FOUND",
+      `volume ${volume} is not bound to ${wanted ?? "any node"}. See weft volume ls --all-nodes`,
+    );
+  if (names.size > 1)
+    throw new WeftError(
+      "VOLUME_CONFLICT",
+      `volume ${volume} is bound to ${[...names].sort().join(", ")}. Choose one with --node`,
+    );
+  return holders[0];
+}

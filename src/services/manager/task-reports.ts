@@ -1,0 +1,64 @@
+import { TaskState } from "../../api/index.ts";
+import type { Id } from "../../core/index.ts";
+import type { Transaction } from "../../store/index.ts";
+import type { TaskReport } from "../protocol.ts";
+import {
+  confirmsEnd,
+  hasEnded,
+  isNewRemark,
+  isTerminal,
+  mayReturn,
+  serviceNameOf,
+  type TaskRecord,
+  type TaskStatus,
+  taskKey,
+  taskTable,
+} from "../records.ts";
+import { bindingKey, bindingTable } from "../storage.ts";
+
+/** Records a node's report about one of its tasks. `now` is in ms since 1970. */
+export function recordReport(transaction: Transaction, node: Id, report: TaskReport, now: number): void {
+  const key = taskKey({ id: report.Task, node });
+  const task = taskTable.get(transaction, key);
+  const status = task && statusAfter(task, report, now);
+  if (task === undefined || status === undefined) return;
+  const hasReplacement = mayReturn(task) && isTerminal(report.State);
+  const spec = hasReplacement ? { ...task.spec, desiredState: "shutdown" as const } : task.spec;
+  taskTable.put(transaction, key, { ...task, spec, status });
+
+  // A task whose container could not start has written nothing, so the bindings that it created protect nothing.
+  if (task.status.state !== "ready" || report.State !== "rejected" || task.spec.desiredState !== "running")
+    return;
+  for (const [name, binding] of bindingTable.entries(transaction, bindingKey(serviceNameOf(task), task.slot)))
+    if (binding.task === task.id) bindingTable.delete(transaction, name);
+}
+
+/** Returns a task's status after a report, or undefined if the report changes nothing. */
+function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskStatus | undefined {
+  const { State } = report;
+  const known = task.status;
+  if (State === "orphaned") return undefined; // only a manager decides that
+  const reported: TaskStatus = {
+    ...known,
+    state: State,
+    message: report.Message,
+    changed: now,
+    runningSince: known.runningSince ?? (State === "running" ? now : undefined),
+    listeners: report.Listeners ?? known.listeners,
+    isUnreachable: State === "starting" ? (report.IsUnreachable ?? known.isUnreachable) : undefined,
+    storage: known.storage ?? report.Storage,
+    unmountedVolumes: report.UnmountedVolumes,
+    presumedEnd: report.IsUnconfirmed && { cause: "timeout" },
+  };
+  if (State === known.state && isNewRemark(task, report))
+    return { ...reported, changed: known.changed, remarks: (known.remarks ?? 0) + 1 };
+  if (mayReturn(task)) {
+    if (isTerminal(State)) return reported;
+    if (State !== "running" || known.presumedEnd === undefined || known.presumedEnd.isRefuted)
+      return undefined;
+    return { ...known, presumedEnd: { ...known.presumedEnd, isRefuted: true } };
+  }
+  if (hasEnded(task)) return confirmsEnd(task, report) ? { ...known, presumedEnd: undefined } : undefined;
+  // A delayed report must not take a task back to an earlier state.
+  return TaskState.options.indexOf(State) > TaskState.options.indexOf(known.state) ? reported : undefined;
+}

@@ -1,0 +1,86 @@
+// What a command that changes a service checks and says about the service's volumes.
+
+import { nodeTable } from "../../cluster/index.ts";
+import { WeftError } from "../../core/index.ts";
+import type { StoreReader } from "../../store/index.ts";
+import { type ServiceRecord, serviceTable } from "../records.ts";
+import { bindingTable, disposableLabel, localVolumes, statefulSlots } from "../storage.ts";
+import { matches } from "./constraints.ts";
+import { isOn, isRequired, locateVolumes, nodeNames, type VolumeLocation } from "./volume-placement.ts";
+
+/** Throws VOLUME_CONFLICT if a slot could not run where its data is, or if it is unclear which copy it should use. */
+export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord): void {
+  const { Name, Constraints, Replicas } = service.spec;
+  const where = (location: VolumeLocation) => `volume ${location.name} is on ${nodeNames(reader, location)}`;
+  const conflict = (message: string) => new WeftError("VOLUME_CONFLICT", message);
+  for (const slot of statefulSlots(service)) {
+    const locations = locateVolumes(reader, service, slot);
+    const required = locations.filter(isRequired);
+    for (const location of locations) {
+      const { name, evidence, isWritable, isPerNode } = location;
+      const [excluded] = location.nodes
+        .flatMap(({ id }) => nodeTable.get(reader, id) ?? [])
+        .filter((node) => !matches(node, Constraints));
+      if (excluded !== undefined)
+        throw conflict(
+          `${where(location)}, which the constraints of ${Name} exclude. To move the service, scale it to 0, copy the data, and run weft volume release --node ${excluded.hostname} ${name}`,
+        );
+
+      const usable = location.nodes.filter(({ id }) => required.every((other) => isOn(other, id)));
+      if (usable.length === 0 && isRequired(location))
+        throw conflict(
+          `no node has all volumes of ${Name}: ${required.map(where).join("; ")}. Copy the data to one node, and select it with a node.hostname constraint`,
+        );
+      const copiesDiffer = isWritable && (evidence === "data" || evidence === "shared");
+      if (copiesDiffer && usable.length > (isPerNode ? Replicas : 1))
+        throw conflict(
+          `${where(location)}, and the copies may differ. Choose one for ${Name} with a node.hostname constraint, or remove the others`,
+        );
+    }
+  }
+}
+
+/** Describes how volumes affect a service's placement. A command prints only the notices that its change has caused. */
+export function volumeNotices(reader: StoreReader, service: ServiceRecord): readonly string[] {
+  const { Name, Mode, Constraints } = service.spec;
+  if (Mode === "global" || localVolumes(service, 1).length === 0) return [];
+  const locations = statefulSlots(service).flatMap((slot) => locateVolumes(reader, service, slot));
+  const notices = locations
+    .filter(({ evidence }) => evidence !== "bound" && evidence !== "shared")
+    .map(
+      (location) =>
+        `service ${Name} uses the existing volume ${location.name} on ${nodeNames(reader, location)}`,
+    );
+
+  const volumes = localVolumes(service, 1).filter(
+    ({ name }) => !locations.some((one) => one.name === name && one.evidence === "network"),
+  );
+  const written = volumes.filter(({ isWritable }) => isWritable).map(({ name }) => name);
+  const isPinned =
+    Constraints.some((constraint) => /^\s*node\.(id|hostname|labels\.\S+?)\s*==/i.test(constraint)) &&
+    nodeTable.list(reader).filter((node) => matches(node, Constraints)).length <= 1;
+  if (written.length > 0 && !isPinned)
+    notices.push(
+      `service ${Name} stays on the node that has volume ${written.join(", ")} and will not fail over. If the data is disposable, label the volume ${disposableLabel}=true`,
+    );
+  for (const { name, isPerNode } of volumes)
+    if ((isPerNode && !isPinned) || isUsedElsewhere(reader, service, name))
+      notices.push(
+        `volume ${name} of service ${Name} spans nodes: each node has a separate copy, and they are not synchronized`,
+      );
+  return [...new Set(notices)];
+}
+
+/** Whether constraints keep a service apart from another user of one of its volumes. */
+function isUsedElsewhere(reader: StoreReader, { spec }: ServiceRecord, volume: string): boolean {
+  const nodes = nodeTable.list(reader).filter((node) => matches(node, spec.Constraints));
+  const sharers = serviceTable
+    .list(reader)
+    .filter(
+      (other) => other.spec.Name !== spec.Name && localVolumes(other, 1).some(({ name }) => name === volume),
+    );
+  return (
+    sharers.some((other) => !nodes.some((node) => matches(node, other.spec.Constraints))) ||
+    bindingTable.find(reader, "volume", volume).some(({ node }) => !nodes.some(({ id }) => id === node.id))
+  );
+}

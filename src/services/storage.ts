@@ -1,0 +1,108 @@
+// How tasks stay with their data.
+//
+// A local volume exists on one node only. When a task first starts with one, the managers record a *binding* of the task's slot to that
+// node. Bindings are keyed by service name, so they outlive the service, and only the operator removes them. For data that predates a
+// service, the managers ask the nodes what they have and record *claims*. A claim guides a slot only while there is no binding.
+
+import { z } from "zod";
+import type { Mount } from "../api/index.ts";
+import { ClusterTable, type NodeRecord } from "../cluster/index.ts";
+import { arrayOf, IdText, recordOf, type Transaction } from "../store/index.ts";
+import { fillForSlot } from "./placeholders.ts";
+import type { StorageKind } from "./protocol.ts";
+import type { ServiceRecord } from "./records.ts";
+
+/** A volume with this label set to `true` does not tie tasks to its node. */
+export const disposableLabel = "weft.disposable";
+
+const Binding = recordOf({
+  volume: z.string(),
+  /** The service's name. */
+  service: z.string(),
+  slot: z.number(),
+  /** The hostname is kept for messages after the node is removed. */
+  node: recordOf({ id: IdText, hostname: z.string() }),
+  /** The task that created the binding. */
+  task: IdText,
+});
+export type Binding = z.infer<typeof Binding>;
+
+/** The bindings by {@link bindingKey}. */
+export const bindingTable = new ClusterTable({
+  name: "volume-bindings",
+  schema: Binding,
+  audience: "managers",
+  indexes: { volume: ({ volume }) => volume },
+});
+
+/** Returns the key of a binding. Without a volume, returns the prefix of a slot's bindings. */
+export function bindingKey(service: string, slot: number, volume = ""): string {
+  return `${service}/${slot}/${volume}`;
+}
+
+const Claim = recordOf({ node: IdText, content: z.enum(["data", "empty", "network"]) });
+export type Claim = z.infer<typeof Claim>;
+
+/** The nodes that last reported having a volume, by volume name. */
+export const claimTable = new ClusterTable({
+  name: "volume-claims",
+  schema: arrayOf(Claim),
+  audience: "managers",
+});
+
+/** The result of asking the nodes, by volume name. */
+export type Claims = ReadonlyMap<string, readonly Claim[]>;
+
+/** Replaces the claims for some volumes. */
+export function putClaims(transaction: Transaction, claims: Claims): void {
+  for (const [volume, list] of claims)
+    if (list.length === 0) claimTable.delete(transaction, volume);
+    else claimTable.put(transaction, volume, list);
+}
+
+const networkFilesystem = /^(nfs4?|cifs|smb3|ceph|glusterfs|lustre|9p|virtiofs|fuse\..+)$/;
+
+/** Classifies a volume of the local driver by its options and labels. */
+export function volumeKind(settings: Mount["Volume"]): StorageKind {
+  const type = settings?.Options.type ?? "";
+  if (networkFilesystem.test(type)) return "network";
+  return type === "tmpfs" || settings?.Labels[disposableLabel] === "true" ? "disposable" : "local";
+}
+
+/** Whether a mount may let a task change data that outlives it. Only the task's node knows for sure. */
+export function mayPersistWrites({ Type, Source, ReadOnly, Volume }: Mount): boolean {
+  return Type !== "tmpfs" && Source !== "" && !ReadOnly && volumeKind(Volume) !== "disposable";
+}
+
+/** A named volume that is local as far as the service's spec can tell. */
+export interface LocalVolume {
+  readonly name: string;
+  readonly isWritable: boolean;
+  /** Whether several replicas write to this name, so that each node gets its own copy. */
+  readonly isPerNode: boolean;
+}
+
+/** Returns the local volumes of a slot. Without `node`, names keep their node placeholders. */
+export function localVolumes(
+  service: Pick<ServiceRecord, "id" | "spec">,
+  slot: number,
+  node?: Pick<NodeRecord, "id" | "hostname">,
+): readonly LocalVolume[] {
+  const { Sandbox, Replicas } = service.spec;
+  return Sandbox.Command.Mounts.filter(
+    ({ Type, Source, Volume }) => Type === "volume" && Source !== "" && volumeKind(Volume) === "local",
+  )
+    .filter(({ Source }) => !/\.Task\.(ID|Name)/.test(Source)) // no later task would mount the same volume
+    .map(({ Source, ReadOnly }) => ({
+      name: fillForSlot(Source, service, slot, node),
+      isWritable: !ReadOnly,
+      isPerNode: !ReadOnly && Replicas > 1 && !Source.includes(".Task.Slot"),
+    }));
+}
+
+/** Returns the slots of a service that volumes can tie to a node. */
+export function statefulSlots(service: Pick<ServiceRecord, "id" | "spec">): readonly number[] {
+  const { Mode, Replicas } = service.spec;
+  if (Mode === "global" || localVolumes(service, 1).length === 0) return [];
+  return Array.from({ length: Replicas }, (_, index) => index + 1);
+}

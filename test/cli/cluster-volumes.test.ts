@@ -1,0 +1,32 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { sampleNode, sampleWebService } from "../api/fake-service.ts";
+import { weft } from "./cli-fixture.ts";
+
+test("volume ls --all-nodes shows where each volume is and who uses it", async () => {
+  assert.match(
+    (await weft(["volume", "ls", "--all-nodes"])).stdout,
+    /^node2 +data +docker +present +db.1 +db.1$/m,
+  );
+});
+
+test("volume release says when tasks will start without data", async () => {
+  assert.match(
+    (await weft(["volume", "release", "data"])).stdout,
+    /^Released volume data from node2.* empty volume/,
+  );
+});
+
+for (const [command, isListed] of [
+  ["update --availability drain", true],
+  ["rm", true],
+  ["update --availability active", false],
+] as const)
+  test(`node ${command} ${isListed ? "lists the" : "lists no"} stranded services`, async () => {
+    const services = async () => [
+      { ...sampleWebService, BoundNodes: { [sampleNode.Id]: ["data"] } },
+      sampleWebService,
+    ];
+    const { stderr } = await weft(["node", ...command.split(" "), "east"], { service: { services } });
+    assert.match(stderr, isListed ? /^weft: warning: service web is stranded: volume data .*\n$/ : /^$/);
+  });

@@ -1,0 +1,93 @@
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { Executor, StoredVolume } from "../../../src/services/agent/executor.ts";
+import { nodeVolumes, prepareMounts, unmountedVolumes } from "../../../src/services/agent/task-storage.ts";
+import { nfs, specWith, volume } from "../manager/stateful-world.ts";
+import { AgentScene, taskRecord } from "./agent-scene.ts";
+
+const taskWith = (...mounts: object[]) => taskRecord({}, specWith("web", mounts));
+const bind = (Source: string, more = {}) => ({ Type: "bind", Source, Target: "/data", ...more });
+const disposable = { Labels: { "weft.disposable": "true" } };
+
+function executorWith(...volumes: Partial<StoredVolume>[]): Executor {
+  const plain = {
+    Name: "data",
+    Labels: {},
+    Options: {},
+    Engine: "weft",
+    Driver: "local",
+    Mountpoint: "",
+  } as const;
+  const unused = () => assert.fail();
+  return {
+    tasks: unused,
+    find: unused,
+    pull: unused,
+    start: unused,
+    usersOf: async () => [],
+    prepareVolume: async () => {},
+    volumes: async () => volumes.map((fields) => ({ ...plain, ...fields })),
+  };
+}
+
+test("a node classifies each mount by what it really is", async () => {
+  for (const [mount, existing, kind] of [
+    [bind("/etc"), [], "directory"],
+    [bind("/etc", { ReadOnly: true }), [], "disposable"],
+    [bind("/etc/passwd"), [], "disposable"],
+    [bind("/not/there", { CreateSource: true }), [], "directory"],
+    [volume(), [], "local"],
+    [nfs, [], "network"],
+    [volume(), [{ Options: { type: "cifs" } }], "network"],
+    [volume(), [{ Driver: "rclone" }], "network"],
+    [volume(), [disposable], "disposable"],
+    [volume("data", { Volume: {} }), [disposable], "local"],
+    [volume("data", { Volume: disposable }), [{}], "disposable"],
+  ] as const)
+    assert.deepEqual(
+      await prepareMounts(taskWith(mount), executorWith(...existing), "n"),
+      [kind],
+      JSON.stringify([mount, existing]),
+    );
+  await assert.rejects(
+    prepareMounts(taskWith(bind("/not/there")), executorWith(), "n"),
+    /path does not exist: .not.there/,
+  );
+});
+
+test("an image's volume is reported unless exactly that path is mounted", () => {
+  assert.equal(unmountedVolumes(taskWith(volume()), ["/data/", "/data/db", "/logs"]), "/data/db, /logs");
+  assert.equal(unmountedVolumes(taskWith(volume()), ["/data"]), undefined);
+});
+
+test("a node reports which copies are empty, and which engine would use them", async (t) => {
+  const root = mkdtempSync(join(tmpdir(), "weft-volumes-"));
+  t.after(() => rmSync(root, { recursive: true }));
+  mkdirSync(join(root, "empty"));
+  const runtime = { ...executorWith({ Mountpoint: root }, { Name: "other" }), has: () => false };
+  const engine = { ...executorWith({ Engine: "docker", Mountpoint: join(root, "empty") }), isAdded: true };
+  assert.deepEqual(
+    (await nodeVolumes({ runtime, engine }, ["data"])).map(({ Engine, RunsImages, IsEmpty }) => [
+      Engine,
+      RunsImages,
+      IsEmpty,
+    ]),
+    [
+      ["docker", true, true],
+      ["weft", false, false],
+    ],
+  );
+});
+
+test("a held task is prepared, and starts only when the hold is lifted", async () => {
+  const scene = await AgentScene.create();
+  const task = taskRecord({ spec: { isHeld: true } });
+  await scene.putTask(task);
+  scene.agent.start();
+  assert.match((await scene.after(60_000)).join(), /^(0 preparing,)?0 ready$/);
+  await scene.putTask(task, { spec: { isHeld: undefined }, status: { state: "ready" } });
+  assert.match((await scene.after(0)).join(), /^60000 start,.*running$/);
+});

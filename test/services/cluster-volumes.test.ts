@@ -1,0 +1,120 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { HostServices } from "../../src/services/index.ts";
+import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { nfs, specWith, volume } from "./manager/stateful-world.ts";
+
+async function threeHosts() {
+  const scene = await ServiceScene.create(3);
+  const { node, policies } = scene.host(1);
+  const services = new HostServices(
+    node,
+    scene.manager.clock,
+    async () => `sha256:${"5d".repeat(32)}`,
+    policies,
+  );
+  const run = async <T>(work: Promise<T>) => {
+    const result = await scene.cluster.during(work);
+    await scene.pass(6);
+    return result;
+  };
+  return {
+    scene,
+    services,
+    run,
+    addVolume: (number: number, Options = {}) =>
+      scene.host(number).containers.volumes.set("data", {
+        Name: "data",
+        Labels: {},
+        Options,
+        Engine: "weft",
+        Driver: "local",
+        Mountpoint: "",
+      }),
+    update: async (fields: object) => {
+      const { Spec, Version } = await services.service("db");
+      return run(services.updateService("db", { ...Spec, ...fields }, Version));
+    },
+    list: async () =>
+      (await scene.cluster.during(services.clusterVolumes({}))).flatMap(({ Node, Items }) =>
+        Items.map(({ Status, BoundTo }) => `${Node} ${Status} ${BoundTo}`),
+      ),
+  };
+}
+
+test("a service goes to its existing volume, and each notice is printed once", async () => {
+  const { scene, services, run, addVolume, update, list } = await threeHosts();
+  addVolume(3);
+  const { Warnings } = await run(services.createService(specWith("db", [volume()])));
+  assert.match(Warnings.join("\n"), /^.*existing volume data on host3\n.*will not fail over.*$/);
+  assert.deepEqual([scene.counts(), await list()], [[0, 0, 1], ["host3 present db.1"]]);
+  assert.deepEqual((await services.service("db")).BoundNodes, { [scene.idOf(3)]: ["data"] });
+  assert.deepEqual((await update({ ForceUpdate: 1 })).Warnings, []);
+  assert.match(
+    (await update({ Replicas: 2 })).Warnings.join("\n"),
+    /^volume data of service db spans nodes.*$/,
+  );
+  await assert.rejects(services.releaseVolume("data", undefined), /bound to host1, host3/);
+});
+
+test("a volume that has disappeared is recreated only after its release", async () => {
+  const { scene, services, run, update, list } = await threeHosts();
+  await run(services.createService(specWith("db", [volume()])));
+  await assert.rejects(run(services.releaseVolume("data", undefined)), { code: "VOLUME_IN_USE" });
+  await assert.rejects(services.releaseVolume("data", "host2"), { code: "VOLUME_NOT_FOUND" });
+  await update({ Replicas: 0 });
+  scene.host(1).containers.volumes.clear();
+  await update({ Replicas: 1 });
+  assert.match((await services.service("db")).Problems.join(), /volume data has disappeared from node host1/);
+  assert.deepEqual([scene.counts(), await list()], [[0, 0, 0], ["host1 missing db.1"]]);
+  await run(services.releaseVolume("data", "host1"));
+  assert.match((await list()).join(), /^host\d present db.1$/);
+});
+
+test("after a node is lost, a release sends the task to the restored copy", async () => {
+  const { scene, services, run, addVolume, list } = await threeHosts();
+  addVolume(2);
+  await run(services.createService(specWith("db", [volume()])));
+  await scene.host(2).powerOff();
+  await scene.pass(15);
+  assert.match(
+    (
+      await run(
+        services.createService(
+          specWith("other", [volume("new", { ReadOnly: true })], { Constraints: ["node.labels.a==b"] }),
+        ),
+      )
+    ).Warnings.join(),
+    /could not check whether node host2/,
+  );
+  await run(scene.manager.removeNode(scene.idOf(2), { force: false }));
+  addVolume(3);
+  assert.deepEqual(
+    [scene.counts(), await list()],
+    [
+      [0, 0, 0],
+      ["host3 present ", "host2 unknown db.1"],
+    ],
+  );
+  assert.deepEqual(await run(services.releaseVolume("data", undefined)), {
+    Node: "host2",
+    Copies: ["host3"],
+  });
+  assert.deepEqual(scene.counts(), [0, 0, 1]);
+});
+
+test("an external network volume binds nothing, and its writer moves on shutdown but not on a daemon crash", async () => {
+  const { scene, services, run, addVolume, list } = await threeHosts();
+  for (const number of [2, 3])
+    addVolume(number, specWith("db", [nfs]).Sandbox.Command.Mounts[0]?.Volume?.Options);
+  await run(services.createService(specWith("db", [volume()])));
+  assert.deepEqual(await list(), ["host2 present ", "host3 present "]);
+  const before = scene.tasks();
+  await scene.host(2).kill();
+  await scene.pass(30);
+  await run(scene.host(2).start());
+  assert.deepEqual([scene.counts(), scene.tasks()], [[0, 1, 0], before]);
+  await scene.host(2).stop("shutdown");
+  await scene.pass(5);
+  assert.deepEqual(scene.counts(), [0, 0, 1]);
+});

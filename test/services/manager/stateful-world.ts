@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { ServiceSpec } from "../../../src/api/index.ts";
+import type { ServiceWorld } from "./service-world.ts";
+
+export const volume = (Source = "data", more = {}) => ({
+  Type: "volume",
+  Source,
+  Target: `/${Source}`,
+  ...more,
+});
+export const nfs = volume("data", { Volume: { Options: { type: "nfs", device: "nas:/export" } } });
+export const directory = { Type: "bind", Source: "/mnt/shared", Target: "/data" };
+
+/** Returns a service with these mounts. */
+export function specWith(Name: string, Mounts: readonly object[], fields = {}): ServiceSpec {
+  return ServiceSpec.parse({ Name, Sandbox: { Command: { Image: "db:1", Mounts } }, ...fields });
+}
+
+export const nodeAt = ({ nodes }: ServiceWorld, number: number) => nodes[number - 1] ?? assert.fail();
+
+/** Returns the running tasks as `web.1@2`, with the number of the node. */
+export function placesOf({ running, nodes }: ServiceWorld): string {
+  return running
+    .map(({ name, node }) => `${name.replace(/\.\w+$/, "")}@${nodes.findIndex(({ id }) => id === node) + 1}`)
+    .sort()
+    .join(" ");
+}
+
+export const problemsOf = ({ services }: ServiceWorld) =>
+  services
+    .status()
+    .flatMap(({ problems }) => problems)
+    .join("\n");
