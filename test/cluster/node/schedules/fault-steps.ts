@@ -36,8 +36,10 @@ export function heal(scene: Scene): void {
   for (const host of scene.hosts) host.isDiskFull = false;
 }
 
-async function shutDown(host: MemoryHost): Promise<void> {
+async function shutDown(host: MemoryHost, { shuttingDown }: Scene): Promise<void> {
+  shuttingDown.add(host);
   await host.stop("shutdown");
+  shuttingDown.delete(host);
   await host.powerOff();
 }
 

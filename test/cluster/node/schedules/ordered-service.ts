@@ -25,6 +25,9 @@ export interface ServiceKind {
   /** The hosts that fulfil the constraints. */
   readonly hosts: readonly MemoryHost[];
   readonly startsFirst: boolean;
+  /** The volume that its tasks write to, if any. */
+  readonly storage: "none" | "local" | "network";
+  readonly failover: "auto" | "manual" | undefined;
 }
 
 /** The beginning of the variable that every task has. Its value is `SERVICE-EDITION`. */
@@ -48,6 +51,11 @@ export class OrderedService {
   /** The last order. Undefined after a removal. */
   get last(): Order | undefined {
     return this.#changes.at(-1)?.order;
+  }
+
+  /** The highest edition that was ever ordered. */
+  get edition(): number {
+    return Math.max(0, ...this.#changes.map(({ order }) => order?.edition ?? 0));
   }
 
   /** What the managers may have: the last order that they have confirmed, and all later ones. Undefined stands for no service. */
@@ -83,16 +91,20 @@ export class OrderedService {
   }
 
   specOf({ replicas, edition }: Order): ServiceSpec {
-    const { name, mode, network, constraints, startsFirst } = this.kind;
+    const { name, mode, network, constraints, startsFirst, storage, failover } = this.kind;
+    const Options = storage === "network" ? { type: "nfs", device: "nas:/export" } : {};
+    const Mounts =
+      storage === "none" ? [] : [{ Type: "volume", Source: name, Target: "/data", Volume: { Options } }];
     return ServiceSpec.parse({
       Name: name,
       Mode: mode,
       ...(mode === "replicated" && { Replicas: replicas }),
       Constraints: constraints,
       Sandbox: {
-        Command: { Args: ["serve"], Env: [`${secretPrefix}${name}-${edition}`] },
+        Command: { Args: ["serve"], Env: [`${secretPrefix}${name}-${edition}`], Mounts },
         Networks: [{ Network: network }],
       },
+      Failover: failover,
       Restart: { Delay: 1 },
       // An update that pauses would leave it open which tasks have to run at the end.
       Update: { Order: startsFirst ? "start-first" : "stop-first", FailureAction: "continue", Monitor: 1 },

@@ -40,6 +40,15 @@ function hasReason(scene: Scene, silences: Silences, host: MemoryHost, container
   const { name, edition } = readSecret(container.env);
   if (scene.services.find(({ kind }) => kind.name === name)?.dismisses({ slot, edition, created }))
     return true;
+  if (
+    scene.drained.has(host) ||
+    scene.shuttingDown.has(host) ||
+    (scene.lastEviction.get(host) ?? 0) >= created
+  )
+    return true;
+  // A writer is given up before its replacement starts, and the replacement may then fail to.
+  const failsOver = scene.services.some(({ kind }) => kind.name === name && kind.failover === "auto");
+  if (failsOver && silences.wasLost(host, created)) return true;
   // The tasks of a global service all have the slot 0, and replace each other only on one host.
   const rivals = (slot === 0 ? [host] : scene.hosts)
     .flatMap(({ containers }) => containers.history)

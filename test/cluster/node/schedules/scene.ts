@@ -24,6 +24,11 @@ export class Scene {
   /** The worker that lies. Its daemon is honest: the lies come on top. */
   readonly liar: MemoryHost;
   readonly services: OrderedService[] = [];
+  /** The hosts that may be drained now, and those that are shutting down. */
+  readonly drained = new Set<MemoryHost>();
+  readonly shuttingDown = new Set<MemoryHost>();
+  /** When each host's last drain ended, in ms since 1970. */
+  readonly lastEviction = new Map<MemoryHost, number>();
   /** The networks that were removed without force. */
   readonly removedNetworks = new Set<Id>();
   /** The networks that were created since the invariants were last checked. */

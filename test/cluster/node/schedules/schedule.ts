@@ -5,6 +5,7 @@ import { RecordChanges } from "../../../../src/cluster/protocol.ts";
 import { taskTable } from "../../../../src/services/records.ts";
 import type { MemoryCluster } from "../memory-cluster.ts";
 import { noLieBelieved } from "./believed-lies.ts";
+import { dataIsSafe } from "./data-safety.ts";
 import { Dice } from "./dice.ts";
 import { faultSteps, heal, start } from "./fault-steps.ts";
 import { givenOnce } from "./given-once.ts";
@@ -15,7 +16,7 @@ import { createNetwork, networkSteps, runContainer } from "./network-steps.ts";
 import { stoppedForReasons } from "./reasons.ts";
 import { lastingNetworks, Scene } from "./scene.ts";
 import { Secrets } from "./secrets.ts";
-import { createService, serviceSteps, trustedLabel } from "./service-steps.ts";
+import { createService, serviceSteps, trustedLabel, undrain } from "./service-steps.ts";
 import { checkSettled } from "./settled.ts";
 
 /** Each step as often as its weight says. */
@@ -35,8 +36,12 @@ export async function runSchedule(cluster: MemoryCluster, seed: number): Promise
   const secrets = new Secrets(scene);
   logTasks(scene);
   const checkStates = statesUsedOnce(scene);
-  scene.invariants.push(givenOnce(scene), stoppedForReasons(scene), noLieBelieved(scene), () =>
-    secrets.check(),
+  scene.invariants.push(
+    givenOnce(scene),
+    dataIsSafe(scene),
+    stoppedForReasons(scene),
+    noLieBelieved(scene),
+    () => secrets.check(),
   );
   for (let i = 0; i < 2; i++) await createService(scene);
   await scene.wait(500);
@@ -100,6 +105,7 @@ async function untilSettled(scene: Scene): Promise<void> {
   const end = scene.now + healingMs;
   await scene.wait(calmMs);
   for (;;) {
+    await undrain(scene);
     try {
       return await checkSettled(scene);
     } catch (error) {

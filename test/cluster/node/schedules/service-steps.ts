@@ -21,18 +21,55 @@ function placement({ dice, hosts, liar }: Scene): Pick<ServiceKind, "constraints
 export async function createService(scene: Scene): Promise<void> {
   const { dice, services } = scene;
   if (services.filter(({ last }) => last !== undefined).length >= mostServices) return;
+  const storage = dice.pick(["none", "none", "local", "network"] as const);
   const service = new OrderedService({
     name: scene.newName("service"),
     mode: dice.oneIn(4) ? "global" : "replicated",
     network: dice.pick(lastingNetworks),
-    startsFirst: dice.oneIn(2),
+    startsFirst: storage === "none" && dice.oneIn(2),
+    storage,
+    failover: storage === "network" ? dice.pick(["auto", "manual"] as const) : undefined,
     ...placement(scene),
   });
   services.push(service);
-  const order = { replicas: dice.between(1, 3), edition: 1 };
+  await deploy(scene, service);
+}
+
+/** Removes a service and immediately creates it again, while its old tasks are still running. */
+async function redeploy(scene: Scene): Promise<void> {
+  await change(scene, () => undefined);
+  const service = scene.dice.any(scene.services.filter(({ last }) => last === undefined));
+  if (service !== undefined && scene.deciding.length > 0) await deploy(scene, service);
+}
+
+async function drain(scene: Scene): Promise<void> {
+  const host = scene.dice.pick(scene.hosts);
+  if (scene.deciding.length === 0) return;
+  scene.drained.add(host);
+  await scene.command(`drain ${host.name}`, (manager) =>
+    manager.updateNode(scene.idOf(host), { availability: "drain" }),
+  );
+}
+
+/** Makes the drained nodes active again. */
+export async function undrain(scene: Scene): Promise<void> {
+  for (const host of scene.deciding.length === 0 ? [] : scene.drained) {
+    if (
+      !(await scene.command(`activate ${host.name}`, (manager) =>
+        manager.updateNode(scene.idOf(host), { availability: "active" }),
+      ))
+    )
+      continue;
+    scene.drained.delete(host);
+    scene.lastEviction.set(host, scene.now);
+  }
+}
+
+async function deploy(scene: Scene, service: OrderedService): Promise<void> {
+  const order = { replicas: scene.dice.between(1, 3), edition: service.edition + 1 };
   const confirm = service.begin(order);
-  const { name, mode, constraints } = service.kind;
-  const what = `create ${name}, ${mode} ${order.replicas} ${constraints}`;
+  const { name, mode, constraints, storage } = service.kind;
+  const what = `create ${name}, ${mode} ${order.replicas} ${constraints}, storage ${storage}`;
   if (await scene.command(what, (manager) => Services.of(manager).create(service.specOf(order))))
     confirm(scene.now);
 }
@@ -67,4 +104,7 @@ export const serviceSteps: readonly Step[] = [
   [2, (scene) => change(scene, (last) => ({ ...last, edition: last.edition + 1 }))],
   [1, (scene) => change(scene, () => undefined)],
   [2, exitTask],
+  [1, redeploy],
+  [1, drain],
+  [2, undrain],
 ];

@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import type { MemoryHost } from "../memory-cluster.ts";
+import type { MemoryContainer } from "../memory-containers.ts";
+import { readSecret } from "./ordered-service.ts";
+import type { Scene } from "./scene.ts";
+
+/**
+ * Returns two invariants: a slot never leaves its data, and two writers never overlap on reachable hosts. They look only at the
+ * containers and the network, never at the managers' records.
+ */
+export function dataIsSafe(scene: Scene): () => void {
+  const homes = new Map<string, MemoryHost>();
+  /** When each host was last cut off from a manager, in ms since 1970. */
+  const lastCut = new Map<MemoryHost, number>();
+  const violations: string[] = [];
+  const slotOf = (host: MemoryHost, { env, slot }: MemoryContainer) =>
+    `${readSecret(env).name}.${slot || host.name}`;
+
+  const onStart = (host: MemoryHost, started: MemoryContainer) => {
+    const { kind } =
+      scene.services.find((one) => one.kind.name === readSecret(started.env).name) ?? assert.fail();
+    if (kind.storage === "none") return;
+    const slot = slotOf(host, started);
+    const home = homes.get(slot) ?? host;
+    homes.set(slot, home);
+    if (kind.storage === "local" && home !== host)
+      violations.push(`${started.name} left its data on ${home.name}`);
+
+    for (const other of scene.hosts)
+      for (const rival of other.containers.running()) {
+        if (rival.task === started.task || slotOf(other, rival) !== slot) continue;
+        const [older, olderHost] = rival.created < started.created ? [rival, other] : [started, host];
+        const wasUnreachable = other !== host && (lastCut.get(olderHost) ?? 0) >= older.created;
+        if (!(kind.failover === "auto" && wasUnreachable))
+          violations.push(`${started.name} started while ${rival.name} was writing on ${other.name}`);
+      }
+  };
+  for (const host of scene.hosts) host.containers.starts.subscribe((container) => onStart(host, container));
+
+  return () => {
+    for (const host of scene.hosts)
+      if (
+        scene.managers.some((manager) => manager.isOn && scene.cluster.isCut(manager.address, host.address))
+      )
+        lastCut.set(host, scene.now);
+    assert.equal(violations.join("; "), "");
+  };
+}
