@@ -222,6 +222,7 @@ function addTexts(root) {
   for (const file of [
     "docs",
     "examples/shop",
+    "examples/database",
     "examples/front-door",
     "examples/monitoring",
     "systemd",

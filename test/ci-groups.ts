@@ -5,6 +5,7 @@
 export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   /** Several daemons in a lab. */
   cluster: [
+    "test/cluster/database/runtime.full.test.ts",
     "test/cluster/examples.full.test.ts",
     "test/cluster/expose.full.test.ts",
     "test/cluster/faults.full.test.ts",
