@@ -116,3 +116,14 @@ test("a host without Node installs weft, upgrades it while a container runs, and
     );
     assert.equal(left, "");
   }));
+
+test("volumes survive purging and reinstalling the package", () =>
+  withDebianHost(packages, async ({ run }) => {
+    await run("dpkg --install /run/packages/new.deb && weft up && weft volume create --label app=shop db");
+    await run("weft run --rm -v db:/data --rootfs / sh -c 'echo 42 > /data/rows'");
+    await run("dpkg --remove weft && umount --recursive /var/lib/weft/run"); // as after a reboot
+    assert.match(await run("dpkg --purge weft"), /volumes are in \/var\/lib\/weft\/volumes/);
+    await run("dpkg --install /run/packages/new.deb && weft up");
+    assert.equal(await run("weft volume ls -q --filter label=app=shop"), "db\n");
+    assert.equal(await run("weft run --rm -v db:/data --rootfs / cat /data/rows"), "42\n");
+  }));
