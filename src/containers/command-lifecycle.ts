@@ -2,9 +2,9 @@ import { EventEmitter, once, setMaxListeners } from "node:events";
 import {
   type Clock,
   type Id,
-  isWeftError,
   type Jobs,
   type KeyedLock,
+  messageOf,
   startFailureNumber,
   WeftError,
 } from "../core/index.ts";
@@ -170,13 +170,15 @@ export class CommandLifecycle {
 
   /** Records that a command could not start. A container that is just being created has no record yet. */
   async #recordFailedStart(record: ContainerRecord, error: unknown): Promise<void> {
-    const { registry, clock } = this.#init;
-    if (registry.get(record.id) === undefined) return;
-    const message = error instanceof Error ? error.message : String(error);
-    const ending: Ending = { code: startFailureNumber(error), at: clock.now(), error: message };
+    if (this.#init.registry.get(record.id) === undefined) return;
+    const ending = this.#startFailure(error);
     const failed: ContainerRecord = { ...record, process: undefined, restarting: undefined, ending };
     await this.#record(failed);
     this.#ended.emit(failed.id, failed);
+  }
+
+  #startFailure(error: unknown): Ending {
+    return { code: startFailureNumber(error), at: this.#init.clock.now(), error: messageOf(error) };
   }
 
   async #recordStart(record: ContainerRecord, identity: ProcessIdentity): Promise<void> {
@@ -237,7 +239,11 @@ export class CommandLifecycle {
     this.restartAfter(record.id, delayMs);
   }
 
-  /** Restarts a command after `delayMs`, unless a user stops or starts it earlier. */
+  /**
+   * Restarts a container after `delayMs`, unless a user stops or starts it first. Every start failure is retried with
+   * backoff: the container has run before, so whatever is missing may just be late, as is common at boot. That includes
+   * the executable, which may be on a file system that is not mounted yet.
+   */
   restartAfter(id: Id, delayMs: number): void {
     this.#timers.set(id, delayMs, () =>
       this.#init.lock.run(id, async () => {
@@ -248,8 +254,7 @@ export class CommandLifecycle {
           await this.#launch(next);
         } catch (error) {
           if (this.#closed) return; // the next daemon restarts it
-          if (isTemporary(error)) await this.#waitToStart(record, longerDelay(delayMs));
-          else await this.#recordFailedStart(next, error);
+          await this.#waitToStart({ ...record, ending: this.#startFailure(error) }, longerDelay(delayMs));
           throw error;
         }
         this.#init.emit("start", record);
@@ -387,15 +392,4 @@ export class CommandLifecycle {
     await this.#retries.close();
     this.#runs.clear();
   }
-}
-
-/**
- * Whether a start failed for a reason that will pass, and is not the command's fault: the disk is full, or the plugin of a
- * network or the server of a volume has not started yet, as during a boot. Node's errors have the code ENOSPC.
- */
-function isTemporary(error: unknown): boolean {
-  if (!isWeftError(error)) return error instanceof Error && "code" in error && error.code === "ENOSPC";
-  return ["DISK_FULL", "STORE", "PLUGIN_UNREACHABLE", "DRIVER_NOT_FOUND", "VOLUME_UNAVAILABLE"].includes(
-    error.code,
-  );
 }

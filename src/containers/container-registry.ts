@@ -1,5 +1,6 @@
 import { type OwnRecords, sameName } from "../cnm/index.ts";
 import {
+  type FailingJob,
   findByPrefix,
   type Id,
   type IpAddress,
@@ -42,6 +43,15 @@ export class ContainerRegistry {
   /** Returns all records, in no particular order. */
   all(): Iterable<ContainerRecord> {
     return this.#records.values();
+  }
+
+  /** Lists the containers whose restart policy is retrying a failed start, for `weft doctor`. */
+  failingRestarts(): readonly FailingJob[] {
+    return [...this.all()].flatMap(({ name, restarting, ending }) =>
+      restarting && ending?.error
+        ? [{ component: "containers", name: `restart ${name}`, error: ending.error }]
+        : [],
+    );
   }
 
   /** Returns the addresses that closed containers have named. They ask for them when they open. */

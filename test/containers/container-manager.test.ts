@@ -133,6 +133,29 @@ suite("the life of a sandbox", () => {
     },
   );
 
+  containerTest("the restart policy retries any start failure and reports the reason", async (fixture) => {
+    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      start: true,
+    });
+    const reasons = () => fixture.registry.failingRestarts().map(({ error }) => error);
+    fixture.commands.only().finish(1);
+    await until(() => fixture.clock.sleeps.at(-1) === 100);
+    assert.deepEqual(reasons(), []);
+    for (const [error, delayMs] of [
+      [new WeftError("INVALID_OPTION", "no bind source"), 200],
+      [new WeftError("COMMAND_NOT_FOUND", "no executable"), 400],
+      [new Error("stale file handle"), 800],
+    ] as const) {
+      fixture.commands.refuse = error;
+      fixture.clock.wakeAll();
+      await until(() => fixture.clock.sleeps.at(-1) === delayMs);
+      assert.deepEqual(reasons(), [error.message]);
+    }
+    fixture.clock.wakeAll();
+    await until(() => statusOf(fixture.record("web")) === "running");
+    assert.deepEqual([reasons(), fixture.record("web").restarts], [[], 1]);
+  });
+
   containerTest("stop during the delay before a restart prevents the restart", async (fixture) => {
     await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,

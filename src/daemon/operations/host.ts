@@ -243,7 +243,7 @@ export class Host implements HostOperations {
       traffic,
       names,
       engines,
-      jobs: this.#init.jobs.failing(),
+      jobs: [...this.#init.jobs.failing(), ...this.#init.registry.failingRestarts()],
     });
   }
 
