@@ -324,7 +324,8 @@ export function containerInit(
     init: Init,
     terminal: Tty,
     input: !OpenStdin ? "none" : attached && !Tty ? "attached" : "kept",
-    logBytes: MaxSize * MaxFile,
+    logBytes: MaxSize,
+    logFiles: MaxFile,
   };
 }
 

@@ -31,7 +31,9 @@ interface ContainerSurroundings {
 export async function openContainers(surroundings: ContainerSurroundings, undo: (() => unknown)[]) {
   const { root, controller, registry, docker, discovery, events, config, clock, random, jobs, log } =
     surroundings;
-  const launcher = new Launcher({ root });
+  const onError = (what: string, error: unknown) =>
+    log.error({ component: "sandboxes", what, err: error }, "failed");
+  const launcher = new Launcher({ root, onLogError: (error) => onError("rotate a log", error) });
   undo.push(() => launcher.close());
   const health = new HealthWatch(launcher, clock);
   undo.push(() => health.close());
@@ -52,8 +54,6 @@ export async function openContainers(surroundings: ContainerSurroundings, undo: 
     clock,
   });
 
-  const onError = (what: string, error: unknown) =>
-    log.error({ component: "sandboxes", what, err: error }, "failed");
   const manager = new ContainerManager({
     controller,
     registry,

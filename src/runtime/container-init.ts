@@ -109,6 +109,8 @@ export interface ContainerInit {
    * - "kept": the attached clients, but the input never ends, so clients can attach and leave.
    */
   readonly input?: "none" | "attached" | "kept";
-  /** Largest size of the output log in bytes; no limit when not given. A full log is replaced by a new, empty one. */
+  /** Size in bytes at which the log is rotated. Default: no limit. */
   readonly logBytes?: number;
+  /** Number of log files to keep, including the current one. Default: 1. */
+  readonly logFiles?: number;
 }

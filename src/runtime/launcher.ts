@@ -22,6 +22,7 @@ import { createContainer } from "./create-container.ts";
 import { type ExecCall, type ExecInit, execProcess } from "./exec-process.ts";
 import { ExitWatch } from "./exit-watch.ts";
 import { unmountFurtherLayers, unmountRoot } from "./layers.ts";
+import { prepareLog, watchLog } from "./log-rotation.ts";
 import { createTimeoutMs, endMonitor, hasMonitor } from "./monitor.ts";
 import { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
 import { findPrograms, type Programs } from "./programs.ts";
@@ -36,6 +37,8 @@ export interface LauncherOptions {
   /** The root folder of the controller that owns the commands' sandboxes. */
   readonly root: string;
   readonly clock?: Clock;
+  /** Called when a log cannot be rotated. The container keeps running. Default: `console.error`. */
+  readonly onLogError?: (error: unknown) => void;
 }
 
 /** The state of a container that an earlier process of weft created. */
@@ -72,9 +75,13 @@ export class Launcher {
   readonly #runtimeCalls = new ConcurrencyLimit(maxRuntimeCalls);
   /** Held while a volume is filled, by its folder. */
   readonly #volumes = new KeyedLock();
+  /** Functions that stop log rotation, by container. */
+  readonly #logWatches = new Map<Id, () => void>();
+  readonly #onLogError: (error: unknown) => void;
   #programs: Programs | undefined;
 
-  constructor({ root, clock = systemClock }: LauncherOptions) {
+  constructor({ root, clock = systemClock, onLogError = console.error }: LauncherOptions) {
+    this.#onLogError = onLogError;
     this.#root = root;
     this.#containers = join(root, "containers");
     this.#run = join(root, "run");
@@ -201,6 +208,7 @@ export class Launcher {
   /** Stops following the containers. Their commands continue to run. */
   async close(): Promise<void> {
     this.#exits.close();
+    for (const id of this.#logWatches.keys()) this.#unwatchLog(id);
     await Promise.all(this.#clearing.values());
   }
 
@@ -210,6 +218,7 @@ export class Launcher {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
     rmSync(this.exitFile(id), { force: true });
     rmSync(join(folder, ".pid"), { force: true }); // left by runc if the disk was full; runc would refuse to start
+    prepareLog(this.logPath(id), init);
     writeFileSync(this.#mark(id), "");
     return createContainer(
       {
@@ -225,7 +234,13 @@ export class Launcher {
     );
   }
 
+  #unwatchLog(id: Id): void {
+    this.#logWatches.get(id)?.();
+    this.#logWatches.delete(id);
+  }
+
   #follow(id: Id, process: ProcessIdentity, hasBegun: boolean): Container {
+    if (!this.#logWatches.has(id)) this.#logWatches.set(id, watchLog(this.logPath(id), this.#onLogError));
     const exited = this.#exits.ended(id, process, () => endMonitor(this.folderOf(id)));
     void exited.then(() => this.clear(id)).catch(() => {}); // create and remove try again and report the error
     const begin = async () => {
@@ -251,6 +266,7 @@ export class Launcher {
   }
 
   async #clearNow(id: Id): Promise<void> {
+    this.#unwatchLog(id);
     const hasBegun = this.#hasBegun(id);
     if (hasBegun === undefined) return;
     const folder = this.folderOf(id);

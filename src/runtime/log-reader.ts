@@ -1,6 +1,7 @@
 import { type FSWatcher, watch } from "node:fs";
 import { type FileHandle, open, stat } from "node:fs/promises";
 import { basename, dirname } from "node:path";
+import { logGenerations } from "./log-rotation.ts";
 
 /** Selects the part of a log to read. */
 export interface LogOptions {
@@ -25,21 +26,22 @@ const newline = 0x0a;
  * Reads a container's log. Its monitor writes the format of Kubernetes' CRI: `TIME stdout|stderr F|P TEXT`. P marks a
  * piece of an output line, F the last piece. (kubernetes: staging/src/k8s.io/cri-api/pkg/apis/runtime/v1/constants.go)
  *
- * Yields whole lines of the log. When the monitor replaces a full log, the reader continues with the new one. Throws
- * Node's ENOENT when there is no log.
+ * Yields whole lines, starting with the oldest rotated file, and follows the log across rotations. Throws Node's ENOENT
+ * when there is no log.
  */
 export async function* readLog(path: string, options: LogOptions = {}): AsyncGenerator<Buffer, void> {
   const { tail, since, until, follow = false, signal } = options;
-  let file = await open(path, "r");
+  const files: FileHandle[] = [];
   let changes: Changes | undefined;
   try {
+    let generation = await openNewer(path, 0, files);
     if (follow) changes = new Changes(path, options);
-    let offset = tail === undefined ? 0 : await startOfTail(file, tail);
-    for (;;) {
+    let offset = tail === undefined ? 0 : await skipToTail(files, tail);
+    for (let file = files[0]; file !== undefined; file = files[0]) {
       // Checked before the read, so the read below covers everything written up to this moment.
       const isLast = changes === undefined || changes.ended;
       const change = changes?.next();
-      const isReplaced = await hasSuccessor(file, path);
+      const isReplaced = files.length > 1 || (await hasSuccessor(file, path));
       for await (const { lines, end } of wholeLines(file, offset)) {
         if (signal?.aborted) return;
         offset = end;
@@ -48,16 +50,31 @@ export async function* readLog(path: string, options: LogOptions = {}): AsyncGen
         if (until !== undefined && wanted.length === 0 && isPast(lines, until)) return;
       }
       if (isReplaced) {
-        const next = await open(path, "r");
-        await file.close();
-        [file, offset] = [next, 0];
+        if (files.length === 1) generation = await openNewer(path, generation, files);
+        await files.shift()?.close();
+        offset = 0;
       } else if (isLast) return;
       else await change;
     }
   } finally {
     changes?.close();
-    await file.close();
+    for (const file of files) await file.close();
   }
+}
+
+/** Appends the rotated files after generation `after`, and then the current log, to `files`. Returns the last generation. */
+async function openNewer(path: string, after: number, files: FileHandle[]): Promise<number> {
+  const generations = logGenerations(path).filter((generation) => generation > after);
+  for (const name of [...generations.map((generation) => `${path}.${generation}`), path]) {
+    const previous = await files.at(-1)?.stat();
+    const file = await open(name, "r").catch((error: NodeJS.ErrnoException) => {
+      if (name === path || error.code !== "ENOENT") throw error; // rotation may have just deleted an old file
+    });
+    if (file === undefined) continue;
+    if ((await file.stat()).ino === previous?.ino) await file.close();
+    else files.push(file);
+  }
+  return generations.at(-1) ?? after;
 }
 
 /** Whether a new log has replaced `file`. The monitor no longer writes to a replaced log. */
@@ -81,19 +98,24 @@ async function* wholeLines(file: FileHandle, offset: number) {
   }
 }
 
-/** Returns the offset at which the last `count` lines of output begin. */
-async function startOfTail(file: FileHandle, count: number): Promise<number> {
-  const starts: number[] = [];
+/** Closes and drops the files before the last `count` lines. Returns the offset of those lines in the first file left. */
+async function skipToTail(files: FileHandle[], count: number): Promise<number> {
+  const starts: { readonly index: number; readonly at: number }[] = [];
   let [at, isNew] = [0, true];
-  for await (const { lines } of wholeLines(file, 0)) {
-    for (const line of eachLine(lines)) {
-      if (isNew) starts.push(at);
-      isNew = isFull(line);
-      at += line.length;
+  for (const [index, file] of files.entries()) {
+    at = 0;
+    for await (const { lines } of wholeLines(file, 0)) {
+      for (const line of eachLine(lines)) {
+        if (isNew) starts.push({ index, at });
+        isNew = isFull(line);
+        at += line.length;
+      }
+      starts.splice(0, starts.length - count);
     }
-    starts.splice(0, starts.length - count);
   }
-  return count === 0 ? at : (starts[0] ?? at);
+  const start = starts[0] ?? { index: files.length - 1, at };
+  for (const older of files.splice(0, start.index)) await older.close();
+  return start.at;
 }
 
 /** Returns the lines from a span of time. */

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { appendFileSync, renameSync, writeFileSync } from "node:fs";
+import { appendFileSync, linkSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { suite, type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
@@ -173,5 +173,36 @@ suite("a log that is followed", () => {
     giving.abort();
     assert.equal(await next, undefined);
     assert.equal(await new Follower(path, { signal: giving.signal }).next(), undefined);
+  });
+});
+
+suite("a rotated log", () => {
+  function rotate(path: string, generation: number, texts: readonly string[]): void {
+    writeFileSync(`${path}.tmp`, linesOf(texts));
+    renameSync(`${path}.tmp`, path);
+    linkSync(path, `${path}.${generation}`);
+  }
+
+  test("is read in order, and a tail spans files", async (t) => {
+    const path = logOf(t, []);
+    const all = ["F a", "F b", "F c", "F d", "F e"];
+    rotate(path, 9, all.slice(0, 2));
+    rotate(path, 10, all.slice(2, 4));
+    rotate(path, 11, all.slice(4));
+    assert.deepEqual(await read(path), all);
+    assert.deepEqual(await read(path, { tail: 0 }), []);
+    for (let tail = 1; tail <= 6; tail++) assert.deepEqual(await read(path, { tail }), all.slice(-tail));
+  });
+
+  test("reaches a slow follower without gaps or duplicates", async (t) => {
+    const path = logOf(t, ["F b"]);
+    writeFileSync(`${path}.1`, linesOf(["F a"]));
+    const follower = new Follower(path, { tail: 1 });
+    assert.deepEqual(await follower.next(), ["F b"]);
+    linkSync(path, `${path}.2`);
+    rotate(path, 3, ["F c"]);
+    rotate(path, 4, ["F d"]);
+    follower.end();
+    for (const expected of [["F c"], ["F d"], undefined]) assert.deepEqual(await follower.next(), expected);
   });
 });

@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { appendFileSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { logGenerations } from "../../../src/runtime/log-rotation.ts";
+import { until } from "../until.ts";
+import { withDaemon } from "./test-daemon.ts";
+
+test("container logs keep the newest lines, and stay bounded while the daemon is down", () =>
+  withDaemon(async (daemon) => {
+    const input = join(daemon.folder, "input");
+    writeFileSync(input, "");
+    const options = `--stop-timeout 0 --log-opt max-size=10k --log-opt max-file=3 -v ${input}:/input`;
+    await daemon.ok(...`run -d --name app ${options} --rootfs / tail -n +1 -f /input`.split(" "));
+    const { LogPath } = await daemon.client.sandbox("app");
+    const lines: string[] = [];
+    const printLine = async () => {
+      const line = String(lines.length).padEnd(1000, "."); // nine lines fill a file
+      lines.push(line);
+      appendFileSync(input, `${line}\n`);
+      await until("the line is logged", () => readFileSync(LogPath, "utf8").includes(line));
+    };
+    const assertBounded = () => {
+      const files = logGenerations(LogPath).map((generation) => `${LogPath}.${generation}`);
+      assert.equal(files.length, 3);
+      for (const file of [...files, LogPath]) assert.ok(statSync(file).size <= 10240);
+    };
+    const assertRotates = async () => {
+      do {
+        await printLine();
+        await until("the log is linked", () => statSync(LogPath).nlink === 2);
+      } while (lines.length % 36 !== 30);
+      assert.deepEqual((await daemon.ok("logs", "app")).split("\n"), lines.slice(-21));
+      assertBounded();
+    };
+    await assertRotates();
+    await daemon.kill();
+    while (lines.length < 72) await printLine();
+    assertBounded();
+    await daemon.start();
+    await assertRotates();
+  }));

@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { appendFileSync, existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { logGenerations, prepareLog, watchLog } from "../../src/runtime/log-rotation.ts";
+import { until } from "../e2e/until.ts";
+import { temporaryFolder } from "../store/temporary-folder.ts";
+
+const contents = (path: string) => logGenerations(path).map((n) => readFileSync(`${path}.${n}`, "utf8"));
+
+test("keeps the newest files that conmon replaces, even after a flood of writes", async (t) => {
+  const path = join(temporaryFolder(t), "log");
+  prepareLog(path, { logBytes: 4096, logFiles: 3 });
+  writeFileSync(path, "1");
+  const stop = watchLog(path, assert.ifError);
+  try {
+    for (let write = 0; write < 300; write++) {
+      appendFileSync(path, ".");
+      await setImmediate();
+    }
+    for (const generation of ["2", "3", "4"]) {
+      writeFileSync(`${path}.tmp`, generation);
+      renameSync(`${path}.tmp`, path);
+      await until("the new log is linked", () => existsSync(`${path}.${generation}`));
+    }
+    assert.deepEqual(contents(path), ["2", "3", "4"]);
+  } finally {
+    stop();
+  }
+});
+
+test("rotates the log of a crash loop in which no single run reaches the limit", (t) => {
+  const path = join(temporaryFolder(t), "log");
+  for (const output of "abcdefg") {
+    prepareLog(path, { logBytes: 2, logFiles: 2 });
+    appendFileSync(path, output);
+    watchLog(path, assert.ifError)();
+  }
+  assert.deepEqual(contents(path), ["ef", "g"]);
+});
