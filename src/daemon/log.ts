@@ -1,3 +1,4 @@
+import { copyFileSync, statSync, truncateSync } from "node:fs";
 import { format } from "node:util";
 import { pino } from "pino";
 import type { DaemonLog } from "../core/index.ts";
@@ -46,4 +47,20 @@ export function captureConsole(log: DaemonLog): void {
     Object.assign(console, {
       [method]: (...values: readonly unknown[]) => log[level]({ component: "library" }, format(...values)),
     });
+}
+
+/** Kept small because the log is under /run, which is in memory. */
+const maxLogBytes = 5 * 1024 * 1024;
+
+/**
+ * Moves the contents of a full log file to `path.1`. The file is truncated rather than renamed because it is the
+ * daemon's standard error. Logging is synchronous, so no line is written between the copy and the truncation.
+ */
+export function rotateDaemonLog(path: string): void {
+  if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) < maxLogBytes) return;
+  try {
+    copyFileSync(path, `${path}.1`);
+  } finally {
+    truncateSync(path); // even if there is no space for the copy
+  }
 }

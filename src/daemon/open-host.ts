@@ -57,7 +57,7 @@ import {
 } from "./config.ts";
 import { imageDigests } from "./image-digests.ts";
 import { loadDrivers } from "./load-drivers.ts";
-import { captureConsole, openLog } from "./log.ts";
+import { captureConsole, openLog, rotateDaemonLog } from "./log.ts";
 import { openContainers } from "./open-containers.ts";
 import { Host } from "./operations/host.ts";
 import { HostCluster } from "./operations/host-cluster.ts";
@@ -314,6 +314,8 @@ async function open(
     names.keepRegistered();
     const labels = jobs.group(ending.signal, "podman").add("labels of containers");
     void labels.repeat({ pauseMs: askForLabelsEveryMs }, () => engines.askForLabels());
+    const rotation = jobs.group(ending.signal).add("log rotation");
+    void rotation.repeat({ pauseMs: 5000 }, () => rotateDaemonLog(join(run, "daemon.log")));
   }
   events.add({ Type: "daemon", Action: "start", Actor: { Id: "", Name: weftVersion } });
   started();

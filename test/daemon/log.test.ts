@@ -1,6 +1,10 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { appendFileSync, closeSync, openSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
+import { rotateDaemonLog } from "../../src/daemon/log.ts";
+import { temporaryFolder } from "../store/temporary-folder.ts";
 
 test("what a library prints on the console becomes one line of JSON in the log", () => {
   const program = `
@@ -18,4 +22,17 @@ test("what a library prints on the console becomes one line of JSON in the log",
     .map((line) => JSON.parse(line));
   assert.match(`${first.level} ${first.msg}`, /^error Error: Input\/output error\n {4}at /);
   assert.deepEqual([second.component, second.msg, rest], ["library", "3 pages", []]);
+});
+
+test("rotates a full log file while it is open, and keeps one old file", (t) => {
+  const path = join(temporaryFolder(t), "daemon.log");
+  rotateDaemonLog(path); // under systemd there is no file
+  const fd = openSync(path, "a");
+  t.after(() => closeSync(fd));
+  for (const output of ["first".padEnd(6e6), "second".padEnd(6e6), "third"]) {
+    appendFileSync(fd, output);
+    rotateDaemonLog(path);
+  }
+  assert.equal(readFileSync(`${path}.1`, "utf8").trimEnd(), "second");
+  assert.equal(readFileSync(path, "utf8"), "third");
 });

@@ -18,7 +18,7 @@ export interface StoreReport {
 
 /** The names of weft's own files and folders in a daemon's two folders, which can be the same folder. */
 const ownEntries =
-  /^(store|etcd|containers|images|volumes|files|run|lock|weft\.sock(\..*)?|discovery|starting|daemon\.log|gossip\.sock|backup-.*|probe-.*)$/;
+  /^(store|etcd|containers|images|volumes|files|run|lock|weft\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|gossip\.sock|backup-.*|probe-.*)$/;
 
 /** ext4's folder for recovered files, in the top folder of a disk. */
 const diskFolder = "lost+found";

@@ -40,3 +40,17 @@ test("container logs keep the newest lines, and stay bounded while the daemon is
     await daemon.start();
     await assertRotates();
   }));
+
+test("a daemon started by weft up rotates its own log", () =>
+  withDaemon(
+    async (daemon) => {
+      await daemon.ok("up", ...daemon.folders, "--netns", daemon.netns.path);
+      const log = join(daemon.run, "daemon.log");
+      appendFileSync(log, "\n".repeat(6e6));
+      await until("the log is rotated", () => statSync(log).size < 6e6);
+      await daemon.ok("down");
+      assert.match(readFileSync(`${log}.1`, "utf8").trimEnd(), /"ready"/);
+      assert.match(readFileSync(log, "utf8"), /^\{.*"ending"/s);
+    },
+    { started: false },
+  ));
