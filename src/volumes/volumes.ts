@@ -54,10 +54,12 @@ export class Volumes implements VolumeOperations {
     this.#mounts = join(init.root, "run/volumes");
   }
 
-  /** Completes the removals that the end of an earlier daemon has interrupted. */
+  /** Completes interrupted removals, and registers volume directories without a record, such as those kept by a purge. */
   async restore(): Promise<void> {
     for (const name of namesIn(this.#folder))
       if (name.startsWith(removedPrefix)) await removeTree(join(this.#folder, name));
+      else if (existsSync(join(this.#folder, name, "_data")))
+        await this.createVolume(VolumeCreate.parse({ Name: name }));
     for (const name of namesIn(this.#mounts)) await this.release(name);
   }
 

@@ -111,3 +111,12 @@ volumeTest("a volume that cannot be is refused, and no message shows its passwor
   await volumes.restore();
   assert.deepEqual([readdirSync(join(root, "volumes")), readdirSync(join(root, "run/volumes"))], [[], []]);
 });
+
+volumeTest("registers volume directories that have no record", async (volumes, root) => {
+  for (const path of ["db/_data", "lost+found"]) mkdirSync(join(root, "volumes", path), { recursive: true });
+  await volumes.restore();
+  assert.deepEqual(
+    volumes.volumes({}).map(({ Name }) => Name),
+    ["db"],
+  );
+});
