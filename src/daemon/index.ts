@@ -2,6 +2,7 @@
 // Start with run-daemon.ts.
 // May import: discovery, channels, services, secrets, explain, engines, networks, containers, images, volumes, cluster, api, runtime, cnm, drivers, ports, facts, kernel, core.
 
+export { networkLossWarnings } from "../engines/index.ts";
 export {
   checkConfig,
   checkStore,
@@ -9,4 +10,5 @@ export {
   refuseOtherFiles,
   restoreStore,
 } from "./operations/offline-operations.ts";
-export { purgeHost, runDaemon } from "./run-daemon.ts";
+export { purgeHost } from "./purge.ts";
+export { runDaemon } from "./run-daemon.ts";

@@ -1,4 +1,6 @@
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { join } from "node:path";
 import { z } from "zod";
 import { messageOf, WeftError } from "../core/index.ts";
 import { type Driver, type DriverKit, driverKit } from "../drivers/index.ts";
@@ -27,4 +29,17 @@ export function loadDrivers(paths: readonly string[]): readonly Driver[] {
       throw refusal("its default export should be a function that returns a driver");
     return driver as Driver; // the schema's copy would lack the other methods
   });
+}
+
+/** Saves the paths of the driver modules for a purge, which has no configuration file. */
+export function saveDriverPaths(root: string, paths: readonly string[]): void {
+  const file = join(root, "drivers.json");
+  if (paths.length > 0 || existsSync(file)) writeFileSync(file, JSON.stringify(paths), { mode: 0o600 });
+}
+
+/** Returns the saved paths of the modules that still exist. A purge reports the networks of the others as leftovers. */
+export function savedDriverPaths(root: string): readonly string[] {
+  const file = join(root, "drivers.json");
+  const saved = existsSync(file) ? readFileSync(file, "utf8") : ""; // a full disk can also leave it empty
+  return saved === "" ? [] : z.array(z.string()).parse(JSON.parse(saved)).filter(existsSync);
 }

@@ -56,7 +56,7 @@ import {
   readConfig,
 } from "./config.ts";
 import { imageDigests } from "./image-digests.ts";
-import { loadDrivers } from "./load-drivers.ts";
+import { loadDrivers, saveDriverPaths, savedDriverPaths } from "./load-drivers.ts";
 import { captureConsole, openLog, rotateDaemonLog } from "./log.ts";
 import { openContainers } from "./open-containers.ts";
 import { Host } from "./operations/host.ts";
@@ -71,17 +71,19 @@ interface HostOptions extends Folders {
    * settings is unknown.
    */
   readonly purges?: true;
+  /** Called when a plugin fails to remove something. */
+  readonly onLeftover?: (message: string) => void;
   /** Whether the daemon was told that the host shuts down. */
   readonly isShuttingDown?: () => boolean;
 }
 
 /** A host in its stored state, without the HTTP server. */
-interface OpenHost {
+export interface OpenHost {
   readonly service: HostService;
   readonly controller: Controller;
   readonly manager: ContainerManager;
   readonly node: ClusterNode;
-  readonly agent: TaskAgent;
+  readonly engineExecutor: Pick<EngineExecutor, "tasks" | "find">;
   readonly metrics: DaemonMetrics;
   readonly log: DaemonLog;
   readonly config: DaemonConfig;
@@ -110,7 +112,7 @@ export async function openHost(options: HostOptions): Promise<OpenHost> {
       throw new WeftError("INVALID_CONFIG", `invalid directory ${folder}: it should be an absolute path`);
   }
   const config = options.config === undefined ? defaultConfig : readConfig(options.config);
-  const log = openLog(config["log-level"]);
+  const log = openLog(options.purges ? "silent" : config["log-level"]);
   captureConsole(log);
   const undo: Undo = [];
   try {
@@ -158,7 +160,7 @@ async function open(
   undo.push(() => closeSync(ownNetns));
   const hostNetns = `/proc/${process.pid}/fd/${ownNetns}`;
   const ending = new AbortController();
-  const extraDrivers = loadDrivers(config["weft-drivers"]);
+  const extraDrivers = loadDrivers(options.purges ? savedDriverPaths(root) : config["weft-drivers"]);
   const controllerParts = await openParts({ root, hostNetns, extraDrivers, ...controllerOptions(config) });
   const jobs = new Jobs({ clock, random, log });
   const node: ClusterNode = new ClusterNode({
@@ -174,7 +176,10 @@ async function open(
       ipamDrivers: [...controllerParts.ipamDrivers, node.overlay.ipam],
       plugins: dockerPlugins({
         answerLimitMs: config["weft-plugin-timeout"] * 1000,
-        onLeftBehind: (error) => log.warn({ component: "plugins", err: error }, "left to the plugin"),
+        onLeftBehind: (error) => {
+          log.warn({ component: "plugins", err: error }, "left to the plugin");
+          options.onLeftover?.(`a driver could not clean up: ${error.message}`);
+        },
         isFinal: options.purges === true,
         ending: ending.signal,
       }),
@@ -308,8 +313,9 @@ async function open(
   const channels = new HostChannels({ node, executors, registry, manager, host, clock });
   undo.push(() => channels.close());
   const explain = new HostExplain({ ...parts, node, prober, host, events, hostNetns, random }, ending.signal);
+  await engines.restore();
   if (options.purges !== true) {
-    await engines.restore();
+    await jobs.add("save driver paths").attempt(() => saveDriverPaths(root, config["weft-drivers"]));
     agent.start();
     names.keepRegistered();
     const labels = jobs.group(ending.signal, "podman").add("labels of containers");
@@ -343,7 +349,7 @@ async function open(
     controller,
     manager,
     node,
-    agent,
+    engineExecutor: executors.engine,
     metrics,
     log,
     config,

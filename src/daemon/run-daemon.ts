@@ -1,8 +1,7 @@
 import { setFlagsFromString } from "node:v8";
 import { serveHttp } from "../api/index.ts";
-import { type Folders, isWeftError, messageOf, socketPath, WeftError, weftVersion } from "../core/index.ts";
+import { type Folders, socketPath, weftVersion } from "../core/index.ts";
 import { openHost } from "./open-host.ts";
-import { refuseOtherFiles, removeFolder } from "./operations/offline-operations.ts";
 
 /** Options of a daemon. Its host is the network namespace in which the process was started. */
 export interface DaemonOptions extends Folders {
@@ -65,44 +64,4 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
   } finally {
     await open.close();
   }
-}
-
-/**
- * Removes all sandboxes, images, volumes and networks, restores every host setting that weft changed, and removes both folders. Throws
- * CONTROLLER_RUNNING while a daemon runs, FOLDER_NOT_OWN if a folder contains other files, and an error for everything
- * that could not be removed. Tells `warn` what is left outside of weft.
- */
-export async function purgeHost(folders: Folders, warn: (warning: string) => void): Promise<void> {
-  refuseOtherFiles(folders);
-  const { service, manager, controller, node, agent, close } = await openHost({
-    ...folders,
-    purges: true,
-  });
-  try {
-    if (node.isOneOfManagers)
-      throw new WeftError(
-        "CLUSTER_IN_USE",
-        "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
-      );
-    await node.leaveForGood().catch((error: unknown) => {
-      if (isWeftError(error, "NODE_CLONED") || isWeftError(error, "NODE_REMOVED")) return; // the original stays, or the node is gone already
-      warn(
-        `no manager knows that this node is gone (${messageOf(error)}): remove the node there with weft node rm`,
-      );
-    });
-    await agent
-      .removeAll()
-      .catch((error: unknown) => warn(`a container engine still has tasks of services: ${messageOf(error)}`));
-    await manager.removeAll();
-    await service.volumes.pruneVolumes({});
-    await service.images.pruneImages({ all: true });
-    for (const { Name } of await service.engines.engines())
-      await service.engines
-        .removeEngine(Name)
-        .catch((error: unknown) => warn(`${Name} still lists weft's networks: ${messageOf(error)}`));
-    await controller.purge();
-  } finally {
-    await close();
-  }
-  for (const folder of [folders.root, folders.run]) removeFolder(folder);
 }

@@ -8,4 +8,5 @@ export { nameOption, publishOption } from "./docker/messages.ts";
 export { EngineApi } from "./engine-api.ts";
 export { digestByDocker, pullIfMissing } from "./engine-images.ts";
 export { HostEngines } from "./host-engines.ts";
+export { disconnectUsers, networkLossWarnings } from "./network-users.ts";
 export { engineFindings } from "./tested-versions.ts";

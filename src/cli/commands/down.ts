@@ -6,12 +6,13 @@ import { defaultFolders, type Folders, isWeftError, socketPath } from "../../cor
 import type { CliContext } from "../context.ts";
 import { markLocalOnly } from "../contexts/local-only.ts";
 import { endOf, spawnWeft } from "../daemon-process/spawn-weft.ts";
-import { ExitError } from "../failures.ts";
+import { ExitError, UsageError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
 import { addFolderOptions, type FolderOptions, foldersOf, socketOf } from "../options/daemon-options.ts";
 
 interface DownOptions extends FolderOptions {
   readonly purge?: boolean;
+  readonly volumes?: boolean;
   readonly force?: boolean;
   readonly shutdown?: boolean;
   readonly netns?: string;
@@ -20,7 +21,8 @@ interface DownOptions extends FolderOptions {
 /** `weft down`. */
 export function downCommand(command: Command, context: CliContext): void {
   addFolderOptions(markLocalOnly(command, context))
-    .option("--purge", "Remove all sandboxes, networks, images, volumes and other data of weft")
+    .option("--purge", "Remove all containers, networks, images and other weft data, except named volumes")
+    .option("--volumes", "With --purge, also delete named volumes")
     .option("-f, --force", "Do not ask for confirmation of --purge")
     .option("--shutdown", "Prepare the host's shutdown: let its tasks move at once, and end all commands")
     .option("--netns <path>", "Network namespace to purge if no daemon runs")
@@ -29,6 +31,7 @@ export function downCommand(command: Command, context: CliContext): void {
       "\nWithout --purge, sandboxes and networks continue to work. `weft up` finds them again.",
     )
     .action(async (options: DownOptions) => {
+      if (options.volumes && !options.purge) throw new UsageError("--volumes requires --purge");
       requireRoot(context.environment, "weft down needs root to stop the daemon: use sudo");
       context.daemon.host = socketOf(options, context);
       const daemon = await runningDaemon(context);
@@ -68,19 +71,25 @@ async function purge(
   const folders = daemon?.folders ?? foldersOf(options, context);
   if (daemon === undefined) refuseUnclearFolders(options, context);
   else {
-    const { refuseOtherFiles } = await import("../../daemon/index.ts");
+    const { networkLossWarnings, refuseOtherFiles } = await import("../../daemon/index.ts");
     refuseOtherFiles(folders); // Before the daemon is stopped.
+    const { client } = context;
+    await context.printWarnings(await networkLossWarnings(await client.engines(), await client.sandboxes()));
   }
-  const warning = `This will stop all commands and remove all sandboxes and volumes, with their files, and all images and networks in ${folders.root}.`;
-  if (options.force !== true && !(await context.confirm(warning)))
-    throw new ExitError(1, "nothing was removed; use --force to skip the question");
+  const volumes = `Named volumes will be ${options.volumes ? "DELETED" : "kept"}.`;
+  const warning = `This will remove all containers, anonymous volumes, images and networks in ${folders.root}. ${volumes}`;
+  if (options.force !== true) await confirm(warning, context);
+  const args = ["__purge", folders.root, folders.run];
+  if (options.volumes) args.push("--volumes");
+  if (options.force) args.push("--force");
+  if (daemon !== undefined) args.push("--warned");
   // Opened before the daemon stops, because /proc/PID disappears with it.
   const netns = daemon === undefined ? undefined : openSync(`/proc/${daemon.pid}/ns/net`, "r");
   try {
     if (daemon !== undefined) await stopDaemon(daemon.pid);
     const path = netns === undefined ? options.netns : `/proc/self/fd/${netns}`;
     const child = await spawnWeft(
-      ["__purge", folders.root, folders.run],
+      args,
       path === undefined ? undefined : resolve(context.environment.cwd(), path),
       { stdio: "inherit" },
     );
@@ -89,6 +98,11 @@ async function purge(
   } finally {
     if (netns !== undefined) closeSync(netns);
   }
+}
+
+async function confirm(warning: string, context: CliContext): Promise<void> {
+  if (!(await context.confirm(warning)))
+    throw new ExitError(1, "nothing was removed; use --force to skip the question");
 }
 
 /**
@@ -136,8 +150,27 @@ export function purgeCommand(command: Command, context: CliContext): void {
   command
     .argument("<root>")
     .argument("<run>")
-    .action(async (root: string, run: string) => {
+    .option("--volumes")
+    .option("--force")
+    .option("--warned", "The user has already seen which containers lose a network")
+    .action(async (root: string, run: string, options: DownOptions & { readonly warned?: boolean }) => {
       const { purgeHost } = await import("../../daemon/index.ts");
-      await purgeHost({ root, run }, (warning) => void context.printWarnings([warning]));
+      const folders = { root, run };
+      const leftovers = new Set<string>();
+      const kept = await purgeHost(folders, {
+        volumes: options.volumes === true,
+        onLeftover: (message) => leftovers.add(message),
+        async confirm(warnings) {
+          if (options.warned || warnings.length === 0) return;
+          await context.printWarnings(warnings);
+          if (!options.force) await confirm("These containers will lose their weft networks.", context);
+        },
+      }).finally(() => context.printWarnings([...leftovers]));
+      if (kept !== undefined)
+        await context.print(
+          `Kept the named volumes in ${kept}. To delete them, purge again with --volumes.\n`,
+        );
+      if (leftovers.size > 0)
+        throw new ExitError(1, "the purge is incomplete: clean up the items above manually");
     });
 }

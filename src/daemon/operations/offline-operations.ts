@@ -1,4 +1,4 @@
-import { lstatSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, lstatSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Finding } from "../../api/index.ts";
 import { checkRecords, restoreRecords } from "../../cnm/index.ts";
@@ -18,7 +18,7 @@ export interface StoreReport {
 
 /** The names of weft's own files and folders in a daemon's two folders, which can be the same folder. */
 const ownEntries =
-  /^(store|etcd|containers|images|volumes|files|run|lock|weft\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|gossip\.sock|backup-.*|probe-.*)$/;
+  /^(store|etcd|containers|images|volumes|files|run|lock|drivers\.json|weft\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|gossip\.sock|backup-.*|probe-.*)$/;
 
 /** ext4's folder for recovered files, in the top folder of a disk. */
 const diskFolder = "lost+found";
@@ -32,20 +32,21 @@ export function refuseOtherFiles({ root, run }: Folders): void {
   }
 }
 
-/** Removes a daemon's folder. Keeps the folder itself if it is a disk of its own or a symbolic link. */
-export function removeFolder(folder: string): void {
-  const names = entriesOf(folder).filter((name) => name !== diskFolder);
-  const isKept = isMountPoint(folder) || lstatSync(folder, { throwIfNoEntry: false })?.isSymbolicLink();
-  const paths = isKept ? names.map((name) => join(folder, name)) : [folder];
+/** Removes a daemon's directory, except for the entry named `keep`. A mount point or symbolic link is only emptied. */
+export function removeFolder(folder: string, keep?: string): void {
+  const names = entriesOf(folder);
+  const unwanted = names.filter((name) => name !== diskFolder && name !== keep);
+  const isKept =
+    names.some((name) => name === keep) ||
+    isMountPoint(folder) ||
+    lstatSync(folder, { throwIfNoEntry: false })?.isSymbolicLink();
+  const paths = isKept ? unwanted.map((name) => join(folder, name)) : [folder];
   for (const path of paths) rmSync(path, { recursive: true, force: true });
 }
 
-function entriesOf(folder: string): readonly string[] {
-  try {
-    return readdirSync(folder);
-  } catch {
-    return []; // the folder does not exist
-  }
+/** Lists a directory. Returns nothing if it does not exist. */
+export function entriesOf(folder: string): readonly string[] {
+  return existsSync(folder) ? readdirSync(folder) : [];
 }
 
 /** Checks a configuration file. Throws INVALID_CONFIG. */

@@ -119,13 +119,6 @@ export class TaskAgent {
     this.#closing.abort();
   }
 
-  /** Removes the containers of all tasks at once. Throws the errors of the executors. */
-  async removeAll(): Promise<void> {
-    const { node, executors } = this.#init;
-    for (const task of ownTasks(node.records))
-      await (await executorFor(executors, task).find(task.id))?.remove();
-  }
-
   #follow(Task: string, executor: Executor): void {
     if (this.#tasks.has(Task) || this.#hostShutdown.signal.aborted) return;
     this.#tasks.set(Task, undefined);

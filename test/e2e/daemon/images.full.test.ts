@@ -94,7 +94,7 @@ imageTest(
     assert.match(await daemon.ok("volume", "ls"), /mine +keeper/);
     await daemon.ok("volume", "prune", "-f");
     assert.equal(await daemon.ok("volume", "prune", "-af"), "Deleted Volumes:\ndata\nempty");
-    await daemon.ok("down", "--purge", "-f", ...daemon.folders, "--netns", daemon.netns.path);
+    await daemon.ok("down", "--purge", "--volumes", "-f", ...daemon.folders, "--netns", daemon.netns.path);
     assert.deepEqual(readdirSync(mine), ["seed"]);
   },
 );

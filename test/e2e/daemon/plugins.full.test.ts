@@ -223,7 +223,9 @@ suite("plugins for Docker", () => {
         const { networks, endpoints } = plugin.state;
         await plugin.discard();
         await daemon.ok("rm", "-f", "web");
-        await daemon.ok("down", "--purge", "-f", ...daemon.folders, "--netns", daemon.netns.path);
+        const purge = await daemon.weft("down", "--purge", "-f");
+        assert.equal(purge.status, 1);
+        assert.match(purge.stderr, /^weft: warning: a driver could not clean up: /);
         // What the plugin has left is not weft's.
         for (const id of Object.keys(networks))
           daemon.netns.exec("ip", "link", "delete", `wpb${id.slice(0, 8)}`);

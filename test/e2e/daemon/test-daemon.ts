@@ -210,7 +210,7 @@ class Daemon implements TestDaemon {
   async purge(): Promise<void> {
     this.#listContainers();
     const netns = ["--netns", this.netns.path];
-    await this.ok("down", "--purge", "-f", ...this.folders, ...netns);
+    await this.ok("down", "--purge", "--volumes", "-f", ...this.folders, ...netns);
     await this.kill(); // `weft down` waited for its end; this waits until Node has noticed
   }
 

@@ -182,14 +182,12 @@ test("eight tasks start at a time, and a request has at most 40 reports", async 
   assert.equal(count(await scene.after(10_000), " running"), 50);
 });
 
-test("the end of the daemon leaves the tasks alone, and a purge removes them", async () => {
+test("the end of the daemon leaves the tasks alone", async () => {
   const { scene, task } = await started();
   await scene.after(0);
   scene.agent.close();
   await scene.putTask(task, { spec: { desiredState: "shutdown" } });
   assert.deepEqual([await scene.after(60_000), scene.jobs.failing()], [[], []]);
-  await scene.agent.removeAll();
-  assert.deepEqual(await scene.after(0), ["60000 remove"]);
 });
 
 test("a running task survives short outages of its engine, however many they are", async () => {

@@ -1,0 +1,83 @@
+import { join } from "node:path";
+import { type Engine, serveHttp } from "../api/index.ts";
+import { type Folders, isWeftError, messageOf, runAll, socketPath, WeftError } from "../core/index.ts";
+import { disconnectUsers, networkLossWarnings } from "../engines/index.ts";
+import { type OpenHost, openHost } from "./open-host.ts";
+import { entriesOf, refuseOtherFiles, removeFolder } from "./operations/offline-operations.ts";
+
+interface PurgeOptions {
+  /** Whether to delete named volumes too. */
+  readonly volumes: boolean;
+  /** Receives the {@link networkLossWarnings} before anything is removed. Throws to cancel the purge. */
+  readonly confirm: (warnings: readonly string[]) => Promise<void>;
+  /** Called for each thing that could not be removed from an engine, a plugin or the cluster. */
+  readonly onLeftover: (message: string) => void;
+}
+
+/** How long an engine may take to stop a task before it is removed by force, in ms. */
+const stopTimeoutMs = 90_000;
+
+/**
+ * Removes all containers, images and networks, restores the host settings that weft changed, and deletes both
+ * directories. Returns the path of the volumes that were kept, if any. Throws CONTROLLER_RUNNING, FOLDER_NOT_OWN and
+ * CLUSTER_IN_USE before removing anything. After any other error, the store is kept so that the purge can be retried.
+ */
+export async function purgeHost(folders: Folders, options: PurgeOptions): Promise<string | undefined> {
+  refuseOtherFiles(folders);
+  const { onLeftover } = options;
+  const host = await openHost({ ...folders, purges: true, onLeftover });
+  const { service, controller, node, log, config } = host;
+  try {
+    if (node.isOneOfManagers)
+      throw new WeftError(
+        "CLUSTER_IN_USE",
+        "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
+      );
+    const engines = await service.engines.engines();
+    await options.confirm(await networkLossWarnings(engines, service.host.sandboxes({}, { all: true })));
+    // Podman's network plugin calls the API to disconnect a container.
+    const listen = { socketPath: socketPath(folders.run) };
+    const server = await serveHttp(service, { listen, group: config.group, log });
+    await removeWorkloads(host, engines, onLeftover).finally(() => server.close(0));
+    if (options.volumes) await service.volumes.pruneVolumes({});
+    await service.images.pruneImages({ all: true });
+    await controller.purge();
+  } finally {
+    await host.close();
+  }
+  const volumes = join(folders.root, "volumes");
+  const keep = !options.volumes && entriesOf(volumes).length > 0;
+  for (const folder of [folders.root, folders.run]) removeFolder(folder, keep ? "volumes" : undefined);
+  return keep ? volumes : undefined;
+}
+
+/** An engine or manager that is gone for good must not make a purge impossible, so their failures are only reported. */
+async function removeWorkloads(
+  { service, manager, node, engineExecutor }: OpenHost,
+  engines: readonly Engine[],
+  onLeftover: PurgeOptions["onLeftover"],
+): Promise<void> {
+  const report = (what: string) => (error: unknown) => onLeftover(`${what}: ${messageOf(error)}`);
+  if (engines.length > 0)
+    await removeTasks(engineExecutor).catch(report("cannot remove service tasks from the engine"));
+  for (const engine of engines)
+    await disconnectUsers(engine).catch(report(`cannot disconnect the containers in ${engine.Name}`));
+  await manager.removeAll();
+  for (const { Name } of engines)
+    await service.engines.removeEngine(Name).catch(report(`cannot remove weft's networks from ${Name}`));
+  // Leave last, because the managers then start this node's tasks elsewhere.
+  await node.leaveForGood().catch((error: unknown) => {
+    if (isWeftError(error, "NODE_CLONED") || isWeftError(error, "NODE_REMOVED")) return; // not a member
+    onLeftover(`cannot leave the cluster (${messageOf(error)}): run weft node rm on a manager`);
+  });
+}
+
+/** Stops tasks gracefully, because their volumes stay. Docker 20.10 miscounts endpoints if many stop concurrently. */
+export async function removeTasks(executor: OpenHost["engineExecutor"]): Promise<void> {
+  const steps = (await executor.tasks()).map((task) => async () => {
+    const container = await executor.find(task);
+    await container?.stop(AbortSignal.timeout(stopTimeoutMs)).catch(() => {}); // remove() kills it instead
+    await container?.remove();
+  });
+  await runAll("remove tasks", steps);
+}

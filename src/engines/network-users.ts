@@ -1,0 +1,70 @@
+import { existsSync } from "node:fs";
+import { z } from "zod";
+import type { Engine, SandboxSummary } from "../api/index.ts";
+import { messageOf, runAll, taskLabel } from "../core/index.ts";
+import { EngineApi } from "./engine-api.ts";
+
+const Networks = z.array(z.object({ Name: z.string(), Driver: z.string() }));
+const Containers = z.array(
+  z.object({
+    Id: z.string(),
+    Names: z.array(z.string()),
+    Labels: z.record(z.string(), z.string()).nullish(),
+    NetworkSettings: z.object({ Networks: z.record(z.string(), z.unknown()).nullish() }).nullish(),
+  }),
+);
+
+type EngineAddress = Pick<Engine, "Name" | "Socket">;
+
+/**
+ * Lists an engine's running and stopped containers that are connected to weft networks. Returns none for Podman if its
+ * optional API is disabled. Throws ENGINE.
+ */
+async function networkUsers(engine: EngineAddress) {
+  if (engine.Name === "podman" && !existsSync(engine.Socket)) return [];
+  const api = apiOf(engine);
+  const own = (await api.get("/networks", Networks)).filter(({ Driver }) => /^weft(-cni)?$/.test(Driver));
+  return (await api.get("/containers/json?all=1", Containers))
+    .map(({ Id, Names: [name = Id], Labels, NetworkSettings }) => ({
+      Id,
+      Name: name.replace(/^\//, ""),
+      Labels: Labels ?? {},
+      Networks: own
+        .map(({ Name }) => Name)
+        .filter((one) => Object.hasOwn(NetworkSettings?.Networks ?? {}, one)),
+    }))
+    .filter((container) => container.Networks.length > 0);
+}
+
+/** Returns a warning for each of the user's own engine containers that a purge would disconnect. */
+export async function networkLossWarnings(
+  engines: readonly EngineAddress[],
+  sandboxes: readonly Pick<SandboxSummary, "Engine" | "Name" | "Labels" | "Networks">[],
+): Promise<readonly string[]> {
+  const warnings = new Set<string>();
+  const containers = [...sandboxes];
+  // Only the engine knows about its stopped containers.
+  for (const engine of engines) {
+    try {
+      for (const user of await networkUsers(engine)) containers.push({ ...user, Engine: engine.Name });
+    } catch (error) {
+      warnings.add(`cannot list the containers in ${engine.Name}: ${messageOf(error)}`);
+    }
+  }
+  for (const { Engine, Name, Labels, Networks } of containers)
+    if (Engine !== undefined && Labels[taskLabel] === undefined)
+      warnings.add(`${Engine} container ${Name} will be disconnected from ${Networks.toSorted().join(", ")}`);
+  return [...warnings];
+}
+
+/** Disconnects an engine's containers from all weft networks, so that they can still start once those are gone. */
+export async function disconnectUsers(engine: EngineAddress): Promise<void> {
+  const steps = (await networkUsers(engine)).flatMap(({ Id, Networks }) =>
+    Networks.map((name) => () => apiOf(engine).post(`/networks/${name}/disconnect`, { Container: Id })),
+  );
+  await runAll("disconnect containers", steps);
+}
+
+function apiOf({ Name, Socket }: EngineAddress): EngineApi {
+  return new EngineApi(Socket, Name === "docker" ? "Docker" : "Podman");
+}
