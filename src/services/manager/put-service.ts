@@ -1,4 +1,4 @@
-import type { ServiceSpec } from "../../api/index.ts";
+import type { ServiceSpec, TaskSandbox } from "../../api/index.ts";
 import type { VirtualService } from "../../balancer/index.ts";
 import {
   type ClusterNetwork,
@@ -34,6 +34,8 @@ export interface ServiceParts extends SecretParts {
   readonly clock: Clock;
   /** It has to match the transaction. */
   readonly index: TaskIndex;
+  /** The sandboxes of tasks that this transaction may add. The index only sees them after the commit. */
+  readonly unindexedSandboxes?: readonly TaskSandbox[];
   /** The addresses that the services of this change have chosen. No VIP gets one of them by chance. */
   readonly chosenAddresses?: readonly IpAddress[];
   readonly createNetwork: (transaction: Transaction, request: ClusterNetworkRequest) => ClusterNetwork;
@@ -92,7 +94,7 @@ export function putService(
   putVirtuals(
     transaction,
     service,
-    usedNetworks(networkTable.list(transaction), parts.index, service),
+    usedNetworks(networkTable.list(transaction), parts.index, service, parts.unindexedSandboxes),
     parts.chosenAddresses,
   );
   serviceTable.put(transaction, service.id, service);

@@ -1,3 +1,4 @@
+import type { TaskSandbox } from "../../api/index.ts";
 import { hasMeshPorts } from "../../balancer/index.ts";
 import { type ClusterNetwork, freeAll, networkTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
@@ -18,9 +19,11 @@ export function usedNetworks(
   networks: readonly ClusterNetwork[],
   index: TaskIndex,
   { id, spec }: ServiceRecord,
+  unindexed: readonly TaskSandbox[] = [],
 ): readonly UsedNetwork[] {
   const sandboxes = [
     spec.Sandbox,
+    ...unindexed,
     ...index.templatesOf(id, { onlyLive: true }).map(({ sandbox }) => sandbox),
   ];
   const names = new Set(sandboxes.flatMap(({ Networks }) => Networks.map(({ Network }) => Network)));

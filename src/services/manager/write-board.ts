@@ -43,8 +43,10 @@ function forgetUnusedTemplates(transaction: Transaction, { index }: TaskBoard, s
 function writeUpdate(transaction: Transaction, parts: ServiceParts, id: Id, update: UpdateProgress): void {
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;
+  // The same decision may have restarted the failed task, so its networks must survive a rollback until the next decision.
+  const rollbackParts = { ...parts, unindexedSandboxes: [service.spec.Sandbox] };
   try {
-    if (update.state === "rolling-back") rollBackService(transaction, parts, service, update);
+    if (update.state === "rolling-back") rollBackService(transaction, rollbackParts, service, update);
     else serviceTable.put(transaction, id, { ...service, update });
   } catch (error) {
     if (!(error instanceof WeftError)) throw error;

@@ -1,0 +1,35 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { hasEnded, taskTable, templateTable, virtualTable } from "../../../src/services/records.ts";
+import { worldOf } from "./service-world.ts";
+
+test("every live task keeps its VIP during an automatic rollback to another network", async () => {
+  const world = await worldOf(1);
+  const { store } = world;
+  const createNetwork = (name: string) => {
+    const request = { name, ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
+    return store.transact((transaction) => world.parts.createNetwork(transaction, request));
+  };
+  const sandboxOn = (Network: string) => ({ Command: { Args: ["serve"] }, Networks: [{ Network }] });
+  const good = await createNetwork("good");
+  await createNetwork("bad");
+  world.fault = ({ sandbox }) => (sandbox.Networks[0]?.Network === "bad" ? "crashed" : undefined);
+  await world.put({ Sandbox: sandboxOn("good"), Update: { FailureAction: "rollback" } });
+  await world.run(1000);
+
+  const tasksWithoutVip = new Set<string>();
+  store.watch("", () => {
+    for (const task of taskTable.list(store).filter((one) => !hasEnded(one)))
+      for (const network of templateTable.get(store, task.spec.template)?.networks ?? [])
+        if (!virtualTable.has(store, `${task.service}/${network}`)) tasksWithoutVip.add(task.name);
+  });
+  await world.put({ Sandbox: sandboxOn("bad") });
+  await world.run(30_000);
+
+  assert.equal(world.services.find("web").update?.state, "rolled-back");
+  assert.deepEqual([...tasksWithoutVip], []);
+  assert.deepEqual(
+    virtualTable.list(store).map(({ network }) => network),
+    [good.id],
+  );
+});
