@@ -16,6 +16,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/cluster/names.full.test.ts",
     "test/cluster/plugins/plugins.full.test.ts",
     "test/cluster/policy/random.full.test.ts",
+    "test/cluster/service-removal.full.test.ts",
     "test/cluster/services.full.test.ts",
     "test/cluster/stack.full.test.ts",
     "test/cluster/traffic.full.test.ts",

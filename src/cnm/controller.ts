@@ -224,7 +224,7 @@ export class Controller {
 
   /** Returns what {@link setServices} was last given, with the ports that are open on this host. */
   services(): readonly HostServiceRecord[] {
-    return [...this.#context.tables.services.all()];
+    return [...this.#context.tables.services.all()].filter(({ isDraining }) => !isDraining);
   }
 
   /** Returns this host's present addresses that the selector of a service's port chooses. Throws KernelError. */
@@ -235,9 +235,13 @@ export class Controller {
   /**
    * Replaces the services of all networks: their names, their VIPs in the sandboxes, and their ports on this host.
    * Endpoint.setBackend() gives a service its tasks. Returns the ports that could not be opened; the next call tries them again.
+   * A service that is no longer listed keeps its established connections for as long as each call's `hasTasks` returns true for it.
    */
-  setServices(services: readonly VirtualService[]): Promise<readonly MeshProblem[]> {
-    return this.#run(() => setServices(this.#context, services));
+  setServices(
+    services: readonly VirtualService[],
+    hasTasks: (removed: VirtualService) => boolean = () => false,
+  ): Promise<readonly MeshProblem[]> {
+    return this.#run(() => setServices(this.#context, services, hasTasks));
   }
 
   /**

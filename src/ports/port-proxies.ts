@@ -16,6 +16,8 @@ export interface PortProxy {
   readonly targetPort: number;
   /** The target for IPv4 clients, if an IPv6 socket also accepts them and their target is a different one. */
   readonly ipv4Target?: { readonly address: IpAddress; readonly port: number };
+  /** Leaves established TCP connections open when the proxy stops, until either peer closes them. */
+  readonly keepsConnections?: true;
 }
 
 /** The current state of the proxies, and their counters. */

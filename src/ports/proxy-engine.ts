@@ -94,6 +94,7 @@ export class ProxyEngine {
   /** Stops all proxies and closes the engine's descriptors. */
   close(): void {
     this.stop([...this.#proxies.keys()]);
+    for (const connection of [...this.#tcp.connections]) connection.abort();
     this.#context.descriptors.close(this.#context.poller.fd);
   }
 

@@ -27,16 +27,18 @@ export class TcpProxy {
   readonly #fd: number;
   readonly #target: Uint8Array;
   readonly #ipv4Target: Uint8Array | undefined;
+  readonly #keepsConnections: boolean;
   readonly #shared: TcpProxyShared;
   readonly #connections = new Set<TcpProxyConnection>();
   /** Whether all new connections inherit their options from the listening socket, see `prepareTcp`. */
   #prepared = false;
 
   /** Throws KERNEL if the socket does not listen. Then nothing is served. */
-  constructor({ fd, target, targetPort, ipv4Target }: PortProxy, shared: TcpProxyShared) {
+  constructor({ fd, target, targetPort, ipv4Target, keepsConnections }: PortProxy, shared: TcpProxyShared) {
     this.#fd = fd;
     this.#target = socketAddress(target, targetPort);
     this.#ipv4Target = ipv4Target && socketAddress(ipv4Target.address, ipv4Target.port);
+    this.#keepsConnections = keepsConnections === true;
     this.#shared = shared;
     requireListening(fd);
     shared.context.poller.add(fd, sys.EPOLLIN, () => this.#accept());
@@ -47,10 +49,11 @@ export class TcpProxy {
     if (this.#shared.heldBack.delete(this)) this.#shared.context.poller.change(this.#fd, sys.EPOLLIN);
   }
 
-  /** Stops the proxy and closes its connections. */
+  /** Stops the proxy and closes its connections, unless it was asked to keep them. */
   close(): void {
     this.#shared.context.poller.remove(this.#fd);
     this.#shared.heldBack.delete(this);
+    if (this.#keepsConnections) return;
     for (const connection of [...this.#connections]) connection.abort();
   }
 

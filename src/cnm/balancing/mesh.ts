@@ -48,7 +48,11 @@ function forwardsOf({ protocol, hostAddress, hostPort }: OpenMeshPort): readonly
 const allAddresses: readonly IpAddress[] = [parseAddress("0.0.0.0"), parseAddress("::")];
 
 /** Returns the ports that a service should have on this host: a bound port once for each address that it chooses here. */
-export function portsOnHost({ facts }: CnmContext, service: VirtualService): readonly OpenMeshPort[] {
+export function portsOnHost(
+  { facts }: CnmContext,
+  service: Omit<HostServiceRecord, "open">,
+): readonly OpenMeshPort[] {
+  if (service.isDraining) return [];
   const { boundPorts = [] } = service;
   // A range has many ports with one selector, and the kernel is asked once for it.
   const selectors = [...new Set(boundPorts.map(({ on }) => on))];
@@ -222,7 +226,11 @@ export function meshPlan(
       }),
     );
     const flows = { effects, effectsWhenGone: effects };
-    const sockets = heldPorts({ holder: holderOf(port), forwards: reservedForwards(context, [port]) });
+    const sockets = heldPorts({
+      holder: holderOf(port),
+      forwards: reservedForwards(context, [port]),
+      keepsConnections: true,
+    });
     // All addresses share the element of the reserved port, so only the sockets come and go with one address.
     const isBound = port.hostAddress !== undefined;
     return [

@@ -11,7 +11,7 @@ import { hostNetns, type KernelObject } from "../../kernel/index.ts";
 import type { OwnerId, Wanted } from "../../reconciler/index.ts";
 import { awaitsNetns, type CnmContext, serviceOwner } from "../context.ts";
 import { published } from "../names/resolver.ts";
-import type { EndpointRecord } from "../records/records.ts";
+import type { EndpointRecord, HostServiceRecord } from "../records/records.ts";
 import { isEntry, type MeshTargets, meshPlan } from "./mesh.ts";
 
 /** An endpoint on this host or on another host, as far as it matters to services. */
@@ -53,7 +53,7 @@ export function byNetwork(services: readonly VirtualService[]): readonly Service
  */
 export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] {
   const { services } = context.tables;
-  const published = [...services.all()].filter(hasMeshPorts);
+  const published = [...services.all()].filter((service) => hasMeshPorts(service) && !service.isDraining);
   const names = new Set(ids.map((id) => services.get(id)?.name));
   const namesakes = published.filter(({ name }) => names.has(name)).map(({ id }) => id);
   const backends = new Map<Id, ReturnType<typeof backendsOn>>();
@@ -63,7 +63,7 @@ export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] 
   };
   return [...new Set([...ids, ...namesakes])].map((id) => {
     const service = services.get(id);
-    if (service === undefined) return [serviceOwner(id), []];
+    if (service === undefined || service.isDraining) return [serviceOwner(id), []];
     const parts = published.filter(({ name, network }) => name === service.name && isEntry(context, network));
     const mesh = meshPlan(context, service, meshTargets(parts, backendsOf));
     const own = backendsOf(service);
@@ -203,7 +203,7 @@ function namesPlan(
 function clientPlan(
   { tables, paths }: CnmContext,
   client: EndpointRecord,
-  service: VirtualService,
+  service: HostServiceRecord,
   targets: readonly Target[],
 ): readonly Wanted[] {
   const { id, vips, balance } = service;
@@ -221,8 +221,10 @@ function clientPlan(
   // Newer kernels refuse the rules for answers in a user namespace. So a service with NET_ADMIN gets no such port, but its
   // old tasks may still run after an update.
   const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
+  const vipObjects = vips.flatMap((vip) => planVip(netns, vip, balance, targets));
   const objects: readonly KernelObject[] = [
-    ...vips.flatMap((vip) => planVip(netns, vip, balance, targets)),
+    // The kernel stops translating established connections when a namespace loses its last NAT chain.
+    ...(service.isDraining ? vipObjects.filter(({ kind }) => kind === "nft-table") : vipObjects),
     ...(isMeshTask && !hasUserNamespace ? planMeshAnswers(netns, join.ifname) : []),
   ];
   return objects

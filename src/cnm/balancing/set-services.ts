@@ -21,10 +21,16 @@ export const servicesLock = "services";
 /** See Controller.setServices(). */
 export function setServices(
   context: CnmContext,
-  wanted: readonly VirtualService[],
+  active: readonly VirtualService[],
+  hasTasks: (removed: VirtualService) => boolean,
 ): Promise<readonly MeshProblem[]> {
   const { tables, locks } = context;
   return locks.run(servicesLock, async () => {
+    const activeIds = new Set(active.map(({ id }) => id));
+    const draining = [...tables.services.all()]
+      .filter((service) => !activeIds.has(service.id) && hasTasks(service))
+      .map((service): HostServiceRecord => ({ ...service, isDraining: true }));
+    const wanted = [...active, ...draining];
     const published = wanted.filter(hasMeshPorts);
     const left = leftByMesh(context, published);
     // This step comes first, because it frees ports that may have moved to another service.

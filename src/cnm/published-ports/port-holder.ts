@@ -1,4 +1,4 @@
-import { deepEqual, type Family, familyOf, type Id } from "../../core/index.ts";
+import { compact, deepEqual, type Family, familyOf, type Id } from "../../core/index.ts";
 import {
   formatHostPort,
   type HostPorts,
@@ -12,7 +12,7 @@ import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/i
 export const portsType = "host-ports";
 
 /** The published ports of one sandbox, or one port of the routing mesh. */
-export interface PortsSpec {
+export interface PortsSpec extends Pick<PortProxy, "keepsConnections"> {
   /** The id of the sandbox, or the name of the mesh's port. */
   readonly holder: Id;
   readonly forwards: readonly PublishedPort[];
@@ -55,19 +55,21 @@ class PortKeeper {
    * Reserves the ports that are not reserved yet, and starts all proxies. Rejects with PORT_IN_USE; then it has
    * reserved nothing.
    */
-  async acquire({ holder, forwards }: PortsSpec): Promise<void> {
+  async acquire(spec: PortsSpec): Promise<void> {
+    const { holder, forwards } = spec;
     const added = forwards.filter((forward) => !this.#hostPorts.has(holder, forward));
     try {
       const [lost] = this.#hostPorts.reserve(holder, forwards);
       if (lost !== undefined) throw lost.reason;
-      await this.#serve(holder, forwards);
+      await this.#serve(spec);
     } catch (error) {
       this.#hostPorts.release(holder, added);
       throw error;
     }
   }
 
-  async change({ holder, forwards: wanted }: PortsSpec, { forwards: held }: PortsSpec): Promise<void> {
+  async change(spec: PortsSpec, { forwards: held }: PortsSpec): Promise<void> {
+    const { holder, forwards: wanted } = spec;
     const former = new Map(held.map((forward) => [formatHostPort(forward), forward]));
     const kept = new Set(wanted.map(formatHostPort));
     const moved = wanted.filter((forward) => {
@@ -75,7 +77,7 @@ class PortKeeper {
       return before !== undefined && !deepEqual(before, forward);
     });
     const added = wanted.filter((forward) => !former.has(formatHostPort(forward)));
-    await this.acquire({ holder, forwards: added });
+    await this.acquire({ ...spec, forwards: added });
     const leaving = held.filter((forward) => !kept.has(formatHostPort(forward)));
     const stopped = this.#socketNamesOf(holder, [...moved, ...leaving]);
     if (stopped.size === 0) return;
@@ -87,7 +89,7 @@ class PortKeeper {
     } finally {
       this.#hostPorts.release(holder, leaving);
     }
-    await this.#serve(holder, restarted);
+    await this.#serve({ ...spec, forwards: restarted });
   }
 
   async release({ holder, forwards }: PortsSpec): Promise<void> {
@@ -105,13 +107,13 @@ class PortKeeper {
     return new Set(reserved.map((forward) => this.#hostPorts.socketOf(holder, forward).name));
   }
 
-  async #serve(holder: Id, forwards: readonly PublishedPort[]): Promise<void> {
+  async #serve({ holder, forwards, keepsConnections }: PortsSpec): Promise<void> {
     const proxies = new Map<string, PortProxy>();
     for (const forward of forwards) {
       const { fd, name } = this.#hostPorts.socketOf(holder, forward);
       const { protocol, target, port } = forward;
       if (fd === undefined || protocol === "sctp") continue;
-      const own = { id: name, protocol, fd, target, targetPort: port };
+      const own = { id: name, protocol, fd, target, targetPort: port, ...compact({ keepsConnections }) };
       const sharing = proxies.get(name);
       proxies.set(
         name,

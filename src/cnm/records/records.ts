@@ -172,6 +172,11 @@ export const HostServiceRecord = recordOf({
   ...VirtualService.unwrap().shape,
   /** Those of the ports that this host has opened. They stay the service's, even if another program takes them during a restart. */
   open: arrayOf(OpenMeshPort),
+  /**
+   * Set while the tasks of a removed service are stopping. Its names, VIPs and ports may already belong to another service, so the
+   * host keeps only what established connections need: its place in the mesh, the NAT hooks, and the tasks' return path.
+   */
+  isDraining: z.literal(true).optional(),
 });
 export type HostServiceRecord = z.infer<typeof HostServiceRecord>;
 

@@ -2,15 +2,17 @@ import type { VirtualService } from "../../balancer/index.ts";
 import { longestMessage, type NodeJob, type NodeParts } from "../../cluster/index.ts";
 import { deepEqual, messageOf } from "../../core/index.ts";
 import { type ClosedPort, mostReports } from "../protocol.ts";
-import { virtualTable } from "../records.ts";
+import { nodesWithTasks, virtualTable } from "../records.ts";
 import { reportTasks } from "../routes.ts";
 
 /** Returns the job that gives a host the cluster's services, and tells the managers which of their ports stay closed there. */
 export function balancingJob({ records, controller, managers, failureOfNetwork }: NodeParts): NodeJob {
   let reported: readonly ClosedPort[] | undefined;
+  const hasTasks = (service: VirtualService) =>
+    records.networks.some(({ id }) => id === service.network) && nodesWithTasks(records, service).size > 0;
   const run = async () => {
     const services = [...records.all(virtualTable).values()];
-    const closed = await controller.setServices(services);
+    const closed = await controller.setServices(services, hasTasks);
     const problems = closed.map(({ service, error }) => ({
       Service: service.id,
       Message: messageOf(failureOfNetwork(service.network) ?? error).slice(0, longestMessage),

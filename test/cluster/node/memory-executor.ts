@@ -108,7 +108,10 @@ export class MemoryExecutor implements Executor {
       exec: async () => 0,
       execAttached: () => Promise.reject(new Error("a container in memory runs no programs")),
       async *output() {},
-      stop: () => this.#signal(container, terminated),
+      stop: async (signal) => {
+        await this.#signal(container, terminated);
+        await this.#wait(container, signal);
+      },
       remove: async () => {
         await this.#signal(container, killed);
         await this.#closeSandbox(container.name);
