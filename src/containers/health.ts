@@ -1,5 +1,6 @@
+import { stripVTControlCharacters } from "node:util";
 import type { HealthCheck } from "../api/index.ts";
-import { type Clock, compact, messageOf } from "../core/index.ts";
+import { type Clock, compact, messageOf, unprintable } from "../core/index.ts";
 
 /** A health check with all its fields. */
 export type WholeCheck = { readonly [Field in keyof HealthCheck]-?: NonNullable<HealthCheck[Field]> };
@@ -12,13 +13,15 @@ export function wholeCheck(own: HealthCheck = {}, ofImage: HealthCheck = {}): Wh
 }
 
 /** A running container in which a check can run. */
-interface Checked {
-  /** Runs a program, and returns its exit status. */
-  exec(args: readonly string[], signal: AbortSignal): Promise<number>;
+export interface Checked {
+  /** Runs a program, passes its stdout and stderr to `onOutput`, and returns its exit code. */
+  exec(args: readonly string[], signal: AbortSignal, onOutput: (chunk: Uint8Array) => void): Promise<number>;
 }
 
 /** How often a starting container is checked at least, in ms. A task gets connections sooner than its interval would allow. */
 const startIntervalMs = 500;
+/** How much of the end of a failed check's output is reported. It has to fit into a task's status message. */
+const maxOutputBytes = 300;
 
 /** The health check of one running container. All methods reject when `signal` fires. */
 export class Health {
@@ -64,19 +67,30 @@ export class Health {
     const over = new AbortController();
     const end = () => over.abort();
     signal.addEventListener("abort", end);
+    let output = Buffer.alloc(0);
+    const keepTail = (chunk: Uint8Array) => {
+      output = Buffer.concat([output, chunk]).subarray(-maxOutputBytes);
+    };
     try {
       const failure = await Promise.race([
-        this.#container.exec(Args, over.signal).then(
-          (status) => (status === 0 ? undefined : `exited with status ${status}`),
+        this.#container.exec(Args, over.signal, keepTail).then(
+          (status) => (status === 0 ? undefined : `exited with code ${status}`),
           (error: unknown) => `could not run: ${messageOf(error)}`,
         ),
         this.#clock.sleep(Timeout * 1000, over.signal).then(() => `took more than ${Timeout} s`),
       ]);
       signal.throwIfAborted();
-      return failure && `unhealthy: its health check ${failure}`;
+      if (failure === undefined) return undefined;
+      const detail = printableLine(output.toString());
+      return `unhealthy: health check ${failure}${detail && `: ${detail}`}`;
     } finally {
       signal.removeEventListener("abort", end);
       end();
     }
   }
+}
+
+/** Flattens untrusted output into one line that is safe to print on a terminal. */
+function printableLine(text: string): string {
+  return stripVTControlCharacters(text).split(unprintable).join(" ").replace(/\s+/g, " ").trim();
 }

@@ -1,7 +1,6 @@
 import { type ClientRequest, type IncomingMessage, request } from "node:http";
 import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
-import { finished } from "node:stream/promises";
 import { z } from "zod";
 import { WeftError } from "../core/index.ts";
 
@@ -57,10 +56,10 @@ export class EngineApi {
     return this.#call("POST", path, body, signal);
   }
 
-  /** Starts a program, and resolves at the end of its output. The output is dropped, because it may be endless. */
-  async run(path: string, signal: AbortSignal): Promise<void> {
+  /** Starts a program, and returns its multiplexed output, which the caller has to consume. */
+  async run(path: string, signal: AbortSignal): Promise<AsyncIterable<Buffer>> {
     const response = await this.#answerTo(this.#request("POST", path, signal), "{}");
-    await finished((await this.#accepted(response, `POST ${path}`)).resume());
+    return this.#accepted(response, `POST ${path}`);
   }
 
   /** Starts a program, and returns the connection that carries its input and its output. Each direction can end by itself. */

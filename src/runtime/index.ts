@@ -15,7 +15,7 @@ export type {
   SandboxNamespaces,
   UlimitInit,
 } from "./container-init.ts";
-export { type ExecCall, type ExecInit, execQuietly } from "./exec-process.ts";
+export { type ExecCall, type ExecInit, execWithOutput } from "./exec-process.ts";
 export { hangUp } from "./hang-up.ts";
 export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.ts";
 export { type LogOptions, readLog } from "./log-reader.ts";

@@ -205,6 +205,11 @@ export class Launcher {
     return join(this.#run, "exits", id);
   }
 
+  /** Whether conmon saw an out-of-memory event in the container's cgroup during its latest run. */
+  wasOomKilled(id: Id): boolean {
+    return existsSync(join(this.folderOf(id), "oom"));
+  }
+
   /** Stops following the containers. Their commands continue to run. */
   async close(): Promise<void> {
     this.#exits.close();
@@ -217,6 +222,7 @@ export class Launcher {
     for (const one of ["exits", "begun"]) mkdirSync(join(this.#run, one), { recursive: true, mode: 0o700 });
     mkdirSync(folder, { recursive: true, mode: 0o700 });
     rmSync(this.exitFile(id), { force: true });
+    rmSync(join(folder, "oom"), { force: true });
     rmSync(join(folder, ".pid"), { force: true }); // left by runc if the disk was full; runc would refuse to start
     prepareLog(this.logPath(id), init);
     writeFileSync(this.#mark(id), "");

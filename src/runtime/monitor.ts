@@ -41,7 +41,7 @@ export async function startMonitor(monitorInit: MonitorInit): Promise<number> {
     for (const { source } of init.sandbox.files)
       files.push(openSync(source, constants.O_WRONLY | constants.O_NONBLOCK));
     const child = spawn(programs.monitor, argumentsOf(monitorInit), {
-      cwd: "/",
+      cwd: folder, // older versions of conmon create the `oom` marker here, newer ones in the bundle
       stdio: ["ignore", "ignore", "ignore", "pipe", lock, ...files],
       env: { PATH: process.env.PATH, TMPDIR: exitFolder, _OCI_SYNCPIPE: "3" },
     });

@@ -8,6 +8,7 @@ import { checkExec, checkForward, echoTask } from "./channel-steps.ts";
 import { addDocker, addPodman, type PodmanRelease, shell, startPodmanApi } from "./engines.ts";
 import { withExample } from "./example-stacks.ts";
 import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
+import { checkFailureReasons } from "./test-services.ts";
 
 /** A container engine in a lab. */
 export interface TestEngine {
@@ -65,6 +66,7 @@ export function imageServiceTests(engine: TestEngine): void {
     "a task gets a private image by its digest, a secret and a volume": privateImage,
     "weft runs an image that only the engine has": imageOfEngine,
     "a task says why it could not start": failedStarts,
+    "a failed task reports the cause": ({ nodes }: ClusterScene) => checkFailureReasons(nodes[0], "box"),
     "exec and port-forward reach a task on another node": channels,
   };
   for (const [name, work] of Object.entries(tests))
@@ -203,7 +205,7 @@ async function healthChecks({ lab, nodes: [one] }: ClusterScene, engine: TestEng
     await becomes("running");
     await shell(lab, one, `${exec} rm /${name} || true`); // the task may end before the engine has answered
     await becomes("failed");
-    assert.equal((await task())?.Message, "unhealthy: its health check exited with status 1");
+    assert.equal((await task())?.Message, "unhealthy: health check exited with code 1");
   }
 }
 
@@ -237,7 +239,7 @@ async function failedStarts({ nodes: [one] }: ClusterScene): Promise<void> {
   const cases = [
     ["image", ["localhost:1/missing"], /cannot pull image localhost:1\/missing: .*refused/],
     ["program", ["box", "missing"], /missing.*not found/],
-    ["status", ["-p", "80", "box", "sh", "-c", "exit 3"], /exited with status 3/],
+    ["status", ["-p", "80", "box", "sh", "-c", "exit 3"], /exited with code 3/],
   ] as const;
   for (const [name, words, reason] of cases)
     assert.match(await one.refusal(...create, "--name", name, ...onFirstNode, ...words), reason);

@@ -3,7 +3,14 @@ import type { Task } from "../../src/api/index.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { clusterTests, type TestPlace } from "./test-cluster.ts";
-import { runningTasks, settled, startLoad, untilReached, webServer } from "./test-services.ts";
+import {
+  checkFailureReasons,
+  runningTasks,
+  settled,
+  startLoad,
+  untilReached,
+  webServer,
+} from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -91,9 +98,13 @@ clusterTest(
     );
     await lab.ok("exec", one.name, "weft", "exec", Name, "rm", "/tmp/well");
     await until("the task has failed", async () =>
-      /failed .* unhealthy: its health check took more than 2 s/.test(await one.ok("service", "ps", "web")),
+      /failed .* unhealthy: health check took more than 2 s/.test(await one.ok("service", "ps", "web")),
     );
   },
+);
+
+clusterTest("a failed task reports the cause", ({ nodes }) =>
+  checkFailureReasons(nodes[0], "--rootfs", "/var/lib/rootfs"),
 );
 
 clusterTest(
@@ -117,7 +128,7 @@ clusterTest(
     await two.ok("kill", first.Task);
     assert.notEqual((await lines.next()).value.Task, first.Task);
     await lines.return(undefined);
-    assert.match(await one.ok("service", "ps", "web"), /failed .* status 137/);
+    assert.match(await one.ok("service", "ps", "web"), /failed .* code 137/);
     assert.match(await one.ok("service", "logs", "web"), /^(web\.1\.\w+@node2 \| web-1\n?){2}$/);
   },
 );
@@ -174,7 +185,7 @@ clusterTest("an update goes back if a new task fails", async ({ nodes: [one] }) 
   const tasks = await runningTasks(one, "web");
   assert.match(
     await one.refusal("service", "update", "web", "--", "sh", "-c", "exit 3"),
-    /rolled-back: .* exited with status 3/,
+    /rolled-back: .* exited with code 3/,
   );
   assert.deepEqual(idsOf(await settled(one, "web")), idsOf(tasks));
   assert.match(await one.ok("service", "ls", "--no-trunc"), /2\/2 .*httpd.* \*:30000->80\/tcp +rolled-back/);

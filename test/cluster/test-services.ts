@@ -84,3 +84,29 @@ export async function untilReached(
     );
   }
 }
+
+/** Checks that failed tasks report an out-of-memory kill and health check output. `source` is an image or a `--rootfs` option. */
+export async function checkFailureReasons(manager: TestNode, ...source: readonly string[]): Promise<void> {
+  const create = "service create -d --restart-condition none --stop-grace-period 0s".split(" ");
+  const check = ["--health-interval", "0.1s", "--health-retries", "1", "--health-cmd"];
+  const cases = [
+    {
+      name: "oom",
+      options: ["-m", "50m"],
+      script: "exec dd if=/dev/zero of=/dev/null bs=400M count=1",
+      message: "exited with code 137 (out of memory)",
+    },
+    {
+      name: "sick",
+      options: [...check, "echo no database >&2; exit 1"],
+      script: "sleep 1d",
+      message: "unhealthy: health check exited with code 1: no database",
+    },
+  ];
+  for (const { name, options, script, message } of cases) {
+    await manager.ok(...create, "--name", name, ...options, ...source, "sh", "-c", script);
+    const task = async () => (await manager.client.tasks(name))[0];
+    await until(`${name} fails`, async () => (await task())?.State === "failed");
+    assert.equal((await task())?.Message, message);
+  }
+}

@@ -12,7 +12,12 @@ import { temporaryFolder } from "../store/temporary-folder.ts";
 test("a container's health follows its check both ways, until the container ends", async (t) => {
   const sick = join(temporaryFolder(t), "sick");
   const id = newId(systemRandom);
-  const call = { program: "sh", args: ["-c", `test ! -e ${sick}`, "sh"], id, process: {} };
+  const call = {
+    program: "sh",
+    args: ["-c", `echo no database >&2; test ! -e ${sick}`, "sh"],
+    id,
+    process: {},
+  };
   const watch = new HealthWatch({ exec: () => call as unknown as ReturnType<Launcher["exec"]> }, systemClock); // sh reads no process
   t.after(() => watch.close());
   let end = () => {};
@@ -29,7 +34,7 @@ test("a container's health follows its check both ways, until the container ends
   await is("healthy");
   writeFileSync(sick, "");
   await is("unhealthy");
-  assert.match(watch.statusOf(id)?.Message ?? "", /status 1/);
+  assert.match(watch.statusOf(id)?.Message ?? "", /code 1: no database$/);
   rmSync(sick);
   await is("healthy");
   end();

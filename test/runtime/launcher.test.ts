@@ -23,6 +23,16 @@ suite("a command in a container", () => {
       assert.deepEqual(await scene.shell(told, init), [0, "box\n1234\n/usr/share\n77\nhello\n1"]);
     }));
 
+  test("reports an out-of-memory kill, but only for the run that suffered it", () =>
+    withLauncher(async (scene) => {
+      const command = ["busybox", "dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"];
+      const { id, exited } = await scene.run({ command, limits: { memoryBytes: 30 * 2 ** 20 } });
+      assert.deepEqual([await exited, scene.launcher.wasOomKilled(id)], [137, true]);
+      const restarted = await scene.run({ id, ...sleeper });
+      await restarted.kill("KILL");
+      assert.deepEqual([await restarted.exited, scene.launcher.wasOomKilled(id)], [137, false]);
+    }));
+
   test("is ended by a signal, even if the kernel would discard the signal", () =>
     withLauncher(async (scene) => {
       for (const [signal, status] of [

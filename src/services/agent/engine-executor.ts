@@ -9,7 +9,7 @@ import { ImageHealth } from "../../images/index.ts";
 import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { execByEngine } from "./engine-exec.ts";
-import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
+import { containerConfig, InspectedContainer, outputLines, outputPieces } from "./engine-messages.ts";
 import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
 
 /** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
@@ -150,12 +150,14 @@ export class EngineExecutor implements Executor {
           .object({ StatusCode: z.number() })
           .parse(JSON.parse(await api.post(`${path}/wait`, undefined, signal))).StatusCode;
       },
-      async exec(Cmd, signal) {
-        // The engine waits for the program's end only if the output is attached.
+      wasOomKilled: async () =>
+        (await api.find(`${path}/json`, InspectedContainer))?.State.OOMKilled === true,
+      async exec(Cmd, signal, onOutput) {
         const { Id } = Created.parse(
-          JSON.parse(await api.post(`${path}/exec`, { Cmd, AttachStdout: true }, signal)),
+          JSON.parse(await api.post(`${path}/exec`, { Cmd, AttachStdout: true, AttachStderr: true }, signal)),
         );
-        await api.run(`/exec/${Id}/start`, signal);
+        const frames = await api.run(`/exec/${Id}/start`, signal);
+        for await (const { text } of outputPieces(frames, false)) onOutput(text);
         return (await api.get(`/exec/${Id}/json`, z.object({ ExitCode: z.number() }))).ExitCode;
       },
       execAttached: (request, terminal) => execByEngine(api, listed.Id, request, terminal),

@@ -113,7 +113,13 @@ function logConfigOf({ Driver = "json-file", Options, MaxSize, MaxFile }: TaskSa
 export const InspectedContainer = z.object({
   Id: z.string(),
   Image: z.string(),
-  State: z.object({ Running: z.boolean(), Pid: z.number(), Status: z.string(), ExitCode: z.number() }),
+  State: z.object({
+    Running: z.boolean(),
+    Pid: z.number(),
+    Status: z.string(),
+    ExitCode: z.number(),
+    OOMKilled: z.boolean(),
+  }),
   Config: z.object({ Tty: z.boolean() }),
 });
 export type InspectedContainer = z.infer<typeof InspectedContainer>;

@@ -43,8 +43,10 @@ export interface TaskContainer {
   endpoints(): readonly Endpoint[];
   /** Resolves with the exit status when the command has ended, or with null if the status is unknown. */
   wait(signal: AbortSignal): Promise<number | null>;
-  /** Runs another program in the container, and returns its exit status. */
-  exec(args: readonly string[], signal: AbortSignal): Promise<number>;
+  /** Whether the kernel's out-of-memory killer struck in the container. Call it after {@link wait}. */
+  wasOomKilled(): Promise<boolean>;
+  /** Runs another program in the container, passes its stdout and stderr to `onOutput`, and returns its exit code. */
+  exec(args: readonly string[], signal: AbortSignal, onOutput: (chunk: Uint8Array) => void): Promise<number>;
   /** Starts another program in the container for a client. It has a terminal if `terminal` is given. */
   execAttached(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
   output(request: LogRequest, signal: AbortSignal): AsyncIterable<OutputLine>;

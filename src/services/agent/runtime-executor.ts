@@ -11,7 +11,7 @@ import type { ContainerManager, ContainerRegistry } from "../../containers/index
 import { type ContainerRecord, namespacesOf, requireProcess, volumesOf } from "../../containers/index.ts";
 import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
 import type { Images } from "../../images/index.ts";
-import { execAttached, execQuietly, type Launcher } from "../../runtime/index.ts";
+import { execAttached, execWithOutput, type Launcher } from "../../runtime/index.ts";
 import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { virtualIdOf, virtualTable } from "../records.ts";
@@ -99,8 +99,9 @@ export class RuntimeExecutor implements Executor {
       imageVolumes: record.process && record.image && images.find(record.image).config.Volumes,
       endpoints: () => manager.openSandboxes.get(id)?.endpoints() ?? [],
       wait: (signal) => manager.wait(id, signal),
-      exec: async (command, signal) =>
-        execQuietly(launcher.exec(id, requireProcess(record), { command }), signal),
+      wasOomKilled: async () => launcher.wasOomKilled(id),
+      exec: async (command, signal, onOutput) =>
+        execWithOutput(launcher.exec(id, requireProcess(record), { command }), signal, onOutput),
       execAttached: async (request, terminal) => execAttached(await host.execSandbox(id, request), terminal),
       async *output({ tail, since, follow }, signal) {
         const chunks = host.logs(id, {

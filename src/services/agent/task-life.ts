@@ -125,15 +125,7 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
   }
   const container = await executor.find(task.id);
   if (container === undefined) return { State: "failed", Message: "somebody removed its container" };
-  const exited = container.wait(signal).then(
-    (status): Status => ({
-      State: status === 0 ? "complete" : "failed",
-      Message:
-        status === null
-          ? "its command has ended without a status, as at a reboot"
-          : `its command exited with status ${status}`,
-    }),
-  );
+  const exited = untilExit(container, signal);
   if (container.pid === undefined) return exited;
   context.onRun?.(task, container.pid);
   const broken = whileHealthy(context, task, container, signal).then(
@@ -178,6 +170,16 @@ async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTas
     await executor.pull(Image, answer?.Login, signal);
   };
   await unlessAborted(signal, pulls.run(Image, pull));
+}
+
+/** Waits for a container to exit, and returns the task's final status. */
+async function untilExit(container: TaskContainer, signal: AbortSignal): Promise<Status> {
+  const code = await container.wait(signal);
+  if (code === null)
+    return { State: "failed", Message: "stopped without an exit code, possibly because the node rebooted" };
+  if (code === 0) return { State: "complete", Message: "exited with code 0" };
+  const cause = (await container.wasOomKilled()) ? " (out of memory)" : "";
+  return { State: "failed", Message: `exited with code ${code}${cause}` };
 }
 
 /** Keeps a running container among its service's backends while it is healthy. Returns why it is not. */

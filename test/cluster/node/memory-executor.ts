@@ -105,6 +105,7 @@ export class MemoryExecutor implements Executor {
       pid: container.status === undefined ? noProcess : undefined,
       endpoints: () => this.#sandbox(container.name)?.endpoints() ?? [],
       wait: (signal) => this.#wait(container, signal),
+      wasOomKilled: async () => false,
       exec: async () => 0,
       execAttached: () => Promise.reject(new Error("a container in memory runs no programs")),
       async *output() {},

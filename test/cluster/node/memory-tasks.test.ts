@@ -53,7 +53,7 @@ test("a task that exits is replaced after the restart delay", async () => {
   const record = Services.of(one.node.manager)
     .tasks()
     .find(({ id }) => id === task);
-  assert.equal(record?.status.message, "its command exited with status 3");
+  assert.equal(record?.status.message, "exited with code 3");
   await cluster.time.run(10_000);
   const [, stop, start] = two.containers.history;
   assert.deepEqual([stop?.event, stop?.task, start?.event], ["stop", task, "start"]);

@@ -86,6 +86,7 @@ class ScriptedContainer {
   /** Undefined while it runs. */
   status: number | null | undefined;
   healthStatus = 0;
+  isOomKilled = false;
   isConnected = true;
   /** An engine removes the endpoints of a container that has ended, and tells of the end later. */
   hasEndpoints = true;
@@ -126,6 +127,7 @@ class ScriptedContainer {
         if (this.status === undefined) await once(this.#ended.signal, "abort", { signal });
         return this.status === undefined ? assert.fail("the engine has ended") : this.status;
       },
+      wasOomKilled: async () => this.isOomKilled,
       exec: async () => this.healthStatus,
       execAttached: () => assert.fail("the agent starts no program for a client"),
       async *output() {

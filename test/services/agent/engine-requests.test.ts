@@ -20,7 +20,7 @@ const inspected = (State: object) => ({
   Id: "c1",
   Image: "i1",
   Config: { Tty: true },
-  State: { Running: true, Pid: 4_194_304, Status: "running", ExitCode: 0, ...State },
+  State: { Running: true, Pid: 4_194_304, Status: "running", ExitCode: 0, OOMKilled: false, ...State },
 });
 
 /** Returns an executor whose Podman gives these answers, by method and path. A number is a failure. Other requests get `{}`. */
@@ -92,10 +92,11 @@ test("a container that does not start is removed", async (t) => {
 test("a running container has its image's health check, runs programs, gives its output, and stops", async (t) => {
   const { executor, requests } = await podmanWith(t, {
     "GET /containers/json": listed,
-    "GET /containers/c1/json": inspected({}),
+    "GET /containers/c1/json": inspected({ OOMKilled: true }),
     "GET /v4.0.0/libpod/images/i1/json": { Healthcheck: { Test: ["CMD", "check"] } },
     "POST /containers/c1/wait": { StatusCode: 3 },
     "POST /containers/c1/exec": { Id: "e1" },
+    "POST /exec/e1/start": "\x02\0\0\0\0\0\0\x04sick",
     "GET /exec/e1/json": { ExitCode: 7 },
     "GET /containers/c1/logs": "T1 one\n",
   });
@@ -105,7 +106,10 @@ test("a running container has its image's health check, runs programs, gives its
     [container.pid, container.health?.Args, container.endpoints()],
     [4_194_304, ["check"], []],
   );
-  assert.deepEqual([await container.wait(signal), await container.exec(["check"], signal)], [3, 7]);
+  assert.deepEqual([await container.wait(signal), await container.wasOomKilled()], [3, true]);
+  const output: string[] = [];
+  assert.equal(await container.exec(["check"], signal, (chunk) => output.push(String(chunk))), 7);
+  assert.deepEqual(output, ["sick"]);
   const request = {
     id: task.id,
     service: task.service,

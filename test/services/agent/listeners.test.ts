@@ -63,5 +63,5 @@ test("a task that ends before it listens never counts as running", async () => {
   container.hasEndpoints = false;
   assert.deepEqual(await scene.after(1000), []);
   container.exit(3);
-  assert.deepEqual(await scene.after(1000), ["1000 failed: its command exited with status 3"]);
+  assert.deepEqual(await scene.after(1000), ["1000 failed: exited with code 3"]);
 });

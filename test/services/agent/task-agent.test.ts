@@ -46,9 +46,9 @@ test("a task of a service without a VIP drains for as long as its address may be
 });
 
 for (const [status, report] of [
-  [0, "complete: its command exited with status 0"],
-  [3, "failed: its command exited with status 3"],
-  [null, "failed: its command has ended without a status, as at a reboot"],
+  [0, "complete: exited with code 0"],
+  [3, "failed: exited with code 3"],
+  [null, "failed: stopped without an exit code, possibly because the node rebooted"],
 ] as const)
   test(`a task whose command ends with ${status} is reported, and its container stays for its output`, async () => {
     const { scene, container } = await started();
@@ -56,6 +56,14 @@ for (const [status, report] of [
     container().exit(status);
     assert.deepEqual(await scene.after(60_000), [`0 ${report}`]);
   });
+
+test("a failed task reports an out-of-memory kill", async () => {
+  const { scene, container } = await started();
+  await scene.after(0);
+  container().isOomKilled = true;
+  container().exit(137);
+  assert.deepEqual(await scene.after(0), ["0 failed: exited with code 137 (out of memory)"]);
+});
 
 test("the next daemon takes a running task up, and neither starts nor reports it again", async () => {
   const task = taskRecord({ status: { state: "running" } }, { Health });
@@ -104,13 +112,13 @@ test("a task takes connections only while it is healthy", async () => {
   assert.deepEqual(await scene.after(60_000), [
     "5500 weight 0",
     "7500 stop",
-    "7500 failed: unhealthy: its health check exited with status 7",
+    "7500 failed: unhealthy: health check exited with code 7",
   ]);
 });
 
 test("a task that never gets healthy or never gets its networks fails without any connection", async () => {
   for (const [fault, end] of [
-    [{ healthStatus: 1 }, "4000 failed: unhealthy: its health check exited with status 1"],
+    [{ healthStatus: 1 }, "4000 failed: unhealthy: health check exited with code 1"],
     [{ isConnected: false }, "30000 failed: its engine has not connected it to weft's networks"],
   ] as const) {
     const { scene } = await started(taskRecord({}, { Health }), (one) => {
