@@ -6,14 +6,13 @@ import { isWeftError, WeftError } from "../core/index.ts";
 import { findLogin, hub, parseImageName } from "../images/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
-/** Lets an engine pull an image that it lacks. Without `login`, it gets that of the daemon's user. Throws ENGINE. */
-export async function pullIfMissing(
+/** Lets an engine pull an image. Without `login`, it gets that of the daemon's user. Throws ENGINE. */
+export async function pullImage(
   api: EngineApi,
   image: string,
   login: Login | undefined,
   signal: AbortSignal,
 ): Promise<void> {
-  if ((await api.open(`/images/${image}/json`))?.resume() !== undefined) return;
   const { registry, digest } = parseImageName(image);
   // Without a tag, the engine would pull all tags.
   const wanted = digest !== undefined || /:[^/]*$/.test(image) ? image : `${image}:latest`;

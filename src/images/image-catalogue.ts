@@ -1,5 +1,5 @@
 import type { ImageRemoval } from "../api/index.ts";
-import { findByPrefix, type Id, shortId, WeftError } from "../core/index.ts";
+import { compact, findByPrefix, type Id, shortId, WeftError } from "../core/index.ts";
 import type { StoreReader, Transaction } from "../store/index.ts";
 import { type ImageRecord, imageTable, isTag } from "./image-record.ts";
 import { fullName, parseImageName, shortName } from "./registry/index.ts";
@@ -29,19 +29,26 @@ export function findImage(reader: StoreReader, reference: string): ImageRecord {
   throw new WeftError("IMAGE_NOT_FOUND", `no such image: ${reference}; weft image ls lists the images`);
 }
 
-/** Records an image with further full names. Other images lose these names. */
+/**
+ * Records an image with further full names. Other images lose these names. `pulledAs` marks a pull for a task. Without it, the image
+ * becomes the user's for good.
+ */
 export function putImage(
   transaction: Transaction,
-  image: ImageRecord,
+  { pulledAs: _, ...image }: ImageRecord,
   added: readonly string[],
+  pulledAs?: string,
 ): ImageRecord {
   for (const other of imageTable.list(transaction)) {
     const names = other.names.filter((name) => !added.includes(name));
     if (names.length < other.names.length) imageTable.put(transaction, other.id, { ...other, names });
   }
-  const names = [...new Set([...(imageTable.get(transaction, image.id)?.names ?? []), ...added])];
-  imageTable.put(transaction, image.id, { ...image, names });
-  return { ...image, names };
+  const existing = imageTable.get(transaction, image.id);
+  const names = [...new Set([...(existing?.names ?? []), ...added])];
+  const isUserOwned = existing !== undefined && existing.pulledAs === undefined;
+  const record = { ...image, names, ...(!isUserOwned && compact({ pulledAs })) };
+  imageTable.put(transaction, image.id, record);
+  return record;
 }
 
 /** Removes a name, and with the last tag the image. An id stands for all names. Throws IMAGE_NOT_FOUND and IMAGE_IN_USE. */

@@ -22,6 +22,8 @@ const ImageRecord = recordOf({
   layers: arrayOf(IdText),
   /** The id that the image has in the host's Docker, if it is a copy from there. */
   dockerId: z.string().optional(),
+  /** The reference by which a task pulled the image. Only such images are garbage-collected. */
+  pulledAs: z.string().optional(),
 });
 export type ImageRecord = z.infer<typeof ImageRecord>;
 
@@ -29,11 +31,21 @@ export type ImageRecord = z.infer<typeof ImageRecord>;
 export const imageTable = new Table("image", ImageRecord);
 
 /** Returns the description of an image. */
-export function imageView({ id, names, created, size, architecture, config, layers }: ImageRecord): Image {
+export function imageView({
+  id,
+  names,
+  created,
+  size,
+  architecture,
+  config,
+  layers,
+  pulledAs,
+}: ImageRecord): Image {
   return {
     Id: id,
     RepoTags: names.filter(isTag).map(shortName),
     RepoDigests: names.filter((name) => !isTag(name)).map(shortName),
+    ...compact({ PulledAs: pulledAs }),
     Created: timeText(created),
     Size: size,
     Architecture: architecture,

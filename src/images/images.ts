@@ -37,6 +37,14 @@ export interface LocalDocker {
   save(id: string, signal: AbortSignal): Promise<Readable>;
 }
 
+/** An image that weft pulled for a task, and that no container uses. */
+export interface UnusedImage {
+  readonly id: string;
+  /** Its canonical names, without duplicates. */
+  readonly names: readonly string[];
+  remove(): Promise<void>;
+}
+
 /** The parts of a daemon that {@link Images} uses. */
 export interface ImagesInit {
   /** The controller's root folder. Its folder `run` is a tmpfs. */
@@ -124,7 +132,11 @@ export class Images implements ImageOperations {
   }
 
   /** Makes sure that the host has an image. Throws IMAGE_UNAVAILABLE, INVALID_NAME, RUNTIME_MISSING, and the reason of `signal`. */
-  async pull({ Name, Login, IfMissing }: ImagePull, signal: AbortSignal, onStep: OnStep = () => {}) {
+  async pull(
+    { Name, Login, IfMissing, isForTask }: ImagePull & { readonly isForTask?: true },
+    signal: AbortSignal,
+    onStep: OnStep = () => {},
+  ) {
     const { records, docker } = this.#init;
     const name = parseImageName(Name);
     const own = () => (IfMissing ? lookUp(records, Name) : undefined);
@@ -138,7 +150,7 @@ export class Images implements ImageOperations {
         const dockerId = asksDocker ? (await docker.find(Name))?.id : undefined;
         if (dockerId !== undefined && dockerId !== image?.dockerId)
           return this.#copyFromDocker(name, dockerId, signal, onStep);
-        return image ?? this.#fetch(name, Login, signal, onStep);
+        return image ?? this.#fetch(name, Login, signal, onStep, isForTask && Name);
       }),
     );
   }
@@ -148,6 +160,7 @@ export class Images implements ImageOperations {
     login: Login | undefined,
     signal: AbortSignal,
     onStep: OnStep,
+    pulledAs: string | undefined,
   ): Promise<ImageRecord> {
     onStep(`asking ${name.registry}`);
     return this.#changes.add(signal, (unpacking) =>
@@ -156,7 +169,7 @@ export class Images implements ImageOperations {
         const known = lookUp(this.#init.records, pinned);
         onStep(known === undefined ? "downloading" : "up to date", unpacking.scratch);
         const { dockerId: _, ...image } = known ?? (await unpack(unpacking, source));
-        return this.#put(image, [fullName(name), pinned]);
+        return this.#put(image, [fullName(name), pinned], pulledAs);
       }),
     );
   }
@@ -246,12 +259,26 @@ export class Images implements ImageOperations {
     );
   }
 
+  /** Returns the candidates for garbage collection. Removing one does nothing if it has been used or claimed since. */
+  unusedTaskImages(): readonly UnusedImage[] {
+    const { records, usersOf } = this.#init;
+    const isUnused = (image?: ImageRecord) => image?.pulledAs !== undefined && usersOf(image.id).length === 0;
+    const remove = (id: Id) =>
+      records.transact((transaction) => {
+        if (isUnused(imageTable.get(transaction, id))) imageTable.delete(transaction, id);
+      });
+    return imageTable
+      .list(records)
+      .filter(isUnused)
+      .map(({ id, names }) => ({ id, names, remove: () => this.#changes.remove(() => remove(id)) }));
+  }
+
   checkLogin(login: Login, signal: AbortSignal): Promise<void> {
     return this.#registries.checkLogin(login, signal);
   }
 
-  #put(image: ImageRecord, names: readonly string[]): Promise<ImageRecord> {
-    return this.#init.records.transact((transaction) => putImage(transaction, image, names));
+  #put(image: ImageRecord, names: readonly string[], pulledAs?: string): Promise<ImageRecord> {
+    return this.#init.records.transact((transaction) => putImage(transaction, image, names, pulledAs));
   }
 }
 

@@ -3,5 +3,5 @@
 // May import: api, runtime, kernel, store, core.
 
 export { ImageHealth, type ImageRecord } from "./image-record.ts";
-export { Images, type LocalDocker } from "./images.ts";
+export { Images, type LocalDocker, type UnusedImage } from "./images.ts";
 export * from "./registry/index.ts";

@@ -1,7 +1,10 @@
+import { z } from "zod";
 import { nodeRoute } from "../cluster/index.ts";
+import { canonicalName } from "../images/index.ts";
 import { loginOfTask, secretOfTask } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
 import { LoginAnswer, LoginRequest, SecretAnswer, SecretRequest, TaskReports } from "./protocol.ts";
+import { serviceTable } from "./records.ts";
 
 /** Records how a node's tasks are. */
 export const reportTasks = nodeRoute({
@@ -34,4 +37,18 @@ export const fetchLogin = nodeRoute({
   answer: LoginAnswer,
   run: ({ manager, node }, { Task }) =>
     manager.store.transact((transaction) => ({ Login: loginOfTask(transaction, node, Task) })),
+});
+
+/** Tells a node whether any service's current or previous spec uses an image, given its canonical name. It reveals nothing else. */
+export const isImageRetained = nodeRoute({
+  method: "POST",
+  path: "/v1/task-images",
+  body: z.object({ Name: z.string().max(512) }),
+  answer: z.object({ Retained: z.boolean() }),
+  run: ({ manager }, { Name }) =>
+    manager.store.transact((transaction) => {
+      const specs = serviceTable.list(transaction).flatMap(({ spec, previous }) => [spec, previous?.spec]);
+      const images = specs.flatMap((spec) => spec?.Sandbox.Command.Image ?? []);
+      return { Retained: images.map(canonicalName).includes(Name) };
+    }),
 });

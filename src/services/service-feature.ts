@@ -13,7 +13,7 @@ import {
   templateTable,
   virtualTable,
 } from "./records.ts";
-import { fetchLogin, fetchSecret, reportTasks } from "./routes.ts";
+import { fetchLogin, fetchSecret, isImageRetained, reportTasks } from "./routes.ts";
 import { bindingTable, claimTable } from "./storage.ts";
 
 /** What services add to a cluster. The daemon starts the TaskAgent itself, because it also cleans up on a host that has left. */
@@ -28,7 +28,7 @@ export const serviceFeature: ClusterFeature = {
     bindingTable,
     claimTable,
   ],
-  routes: [reportTasks, fetchSecret, fetchLogin],
+  routes: [reportTasks, fetchSecret, fetchLogin, isImageRetained],
   leaderJobs: (manager, signal) => [Services.of(manager).orchestratorJob(signal)],
   // A manager that becomes the leader has no time to read all tasks.
   watchRecords: (manager) => void Services.of(manager),

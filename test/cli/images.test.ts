@@ -88,14 +88,15 @@ test("the list of images has a row for each tag, and one for an image without a 
   const images = () => [
     { ...sampleImage, RepoTags: ["nginx:1", "host:5000/mine:2"] },
     { ...sampleImage, RepoTags: [] },
+    { ...sampleImage, RepoTags: [], PulledAs: `nginx:2@sha256:${"1".repeat(64)}` },
   ];
   const listed = async (options: string) =>
     (await typed(`images ${options}`, { service: { images } })).stdout;
   assert.equal(
     await listed("--format {{.Repository}},{{.Tag}},{{.Size}}"),
-    "nginx,1,192MB\nhost:5000/mine,2,192MB\nnginx,<none>,192MB\n",
+    "nginx,1,192MB\nhost:5000/mine,2,192MB\nnginx,<none>,192MB\nnginx,<2>,192MB\n",
   );
-  assert.equal((await listed("-q")).split("\n").length, 3);
+  assert.equal((await listed("-q")).split("\n").length, 4);
 });
 
 test("volume rm -f overlooks only a missing volume", async () => {

@@ -1,9 +1,12 @@
 // The tests of services with images. Docker and Podman both have to pass them.
 import assert from "node:assert/strict";
+import { EngineApi, EngineTaskImages } from "../../src/engines/index.ts";
+import { MemoryStore } from "../../src/store/index.ts";
 import { until } from "../e2e/until.ts";
 import { busyboxLayer, imageOf } from "../images/hand-made-image.ts";
 import type { TestLab } from "../lab/test-lab.ts";
 import { type DockerRelease, versionOf } from "../peers/docker-releases.ts";
+import { registryLogin } from "../peers/registry.ts";
 import { checkExec, checkForward, echoTask } from "./channel-steps.ts";
 import { addDocker, addPodman, type PodmanRelease, shell, startPodmanApi } from "./engines.ts";
 import { withExample } from "./example-stacks.ts";
@@ -66,6 +69,7 @@ export function imageServiceTests(engine: TestEngine): void {
     "a task gets a private image by its digest, a secret and a volume": privateImage,
     "weft runs an image that only the engine has": imageOfEngine,
     "a task says why it could not start": failedStarts,
+    "only unused images that weft pulled are garbage-collected": garbageCollection,
     "a failed task reports the cause": ({ nodes }: ClusterScene) => checkFailureReasons(nodes[0], "box"),
     "exec and port-forward reach a task on another node": channels,
   };
@@ -143,6 +147,51 @@ async function privateImage(scene: ClusterScene, { program }: TestEngine): Promi
     assert.equal((await one.client.service("private")).Spec.Sandbox.Command.Image, `${image}@${made.digest}`);
     assert.match(await one.ok("service", "logs", "private"), /\| 7:400 hush seed$/);
     assert.equal(await shell(scene.lab, two, `${program} volume ls -q --filter label=a=b`), "kept");
+  });
+}
+
+/** Drives the engine directly, because a daemon would wait an hour before it removes anything. */
+async function garbageCollection(scene: ClusterScene, { program }: TestEngine): Promise<void> {
+  const [one] = scene.nodes;
+  const run = (args: string) => shell(scene.lab, one, `${program} ${args}`);
+  const api =
+    program === "docker"
+      ? new EngineApi(`/proc/${one.pid}/root/run/docker.sock`)
+      : new EngineApi(`/proc/${one.pid}/root/run/podman/podman.sock`, "Podman");
+  const images = new EngineTaskImages(api, new MemoryStore());
+  await withExample("shop", scene, async ({ registry }) => {
+    const login = { Registry: registry.host, Username: registryLogin.user, Password: registryLogin.password };
+    const pull = (name: string) => images.pull(name, login, new AbortController().signal);
+    const contents = new Map<string, string>();
+    const push = async (content: string, repository = "gc") => {
+      const image = imageOf([[{ name: content }]]);
+      contents.set(image.id, content);
+      const tag = await registry.push(`${repository}:${content}`, image);
+      return { tag, pinned: `${tag}@${image.digest}` };
+    };
+    const collect = async () => {
+      for (const image of await images.unused()) await image.remove();
+      const listed = await run("images --all --quiet --no-trunc");
+      return [...contents].filter(([id]) => listed.includes(id)).map(([, content]) => content);
+    };
+    await run(`login -u ${login.Username} -p ${login.Password} ${registry.host}`);
+
+    await pull((await push("pinned")).pinned);
+    await pull((await push("unpinned")).tag);
+    for (const repository of ["gc", "mirror"]) await pull((await push("mirrored", repository)).pinned);
+    await run(`pull ${(await push("user-first")).pinned}`);
+    await pull((await push("user-first", "mirror")).pinned);
+    const later = await push("user-later");
+    await pull(later.pinned);
+    await run(`pull ${later.tag}`);
+    const used = await push("used");
+    await pull(used.pinned);
+    await run(`create --name holder --network none ${used.pinned} true`);
+
+    assert.deepEqual(await collect(), ["user-first", "user-later", "used"]);
+    await run("rm holder");
+    assert.deepEqual(await collect(), ["user-first", "user-later"]);
+    await run(`logout ${registry.host}`);
   });
 }
 

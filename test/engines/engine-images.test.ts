@@ -3,7 +3,8 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { DockerImages, digestByDocker, EngineApi, pullIfMissing } from "../../src/engines/index.ts";
+import { pullImage } from "../../src/engines/engine-images.ts";
+import { DockerImages, digestByDocker, EngineApi } from "../../src/engines/index.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 
 const { signal } = new AbortController();
@@ -24,10 +25,11 @@ async function engineWith(t: TestContext, answers: Readonly<Record<string, objec
 
 test("an engine gets a login in the base64 of Go, and only for the pull", async (t) => {
   const { api, logins } = await engineWith(t, { "/images/create": {} });
-  await pullIfMissing(api, "box", { Registry: "docker.io", Username: "ann", Password: "???>>>~" }, signal);
-  assert.equal(logins[0], undefined);
-  assert.match(String(logins[1]), /^([\w=-]{4})+$/);
-  assert.deepEqual(JSON.parse(Buffer.from(String(logins[1]), "base64url").toString()), {
+  await pullImage(api, "box", { Registry: "docker.io", Username: "ann", Password: "???>>>~" }, signal);
+  await api.post("/images/create");
+  assert.equal(logins[1], undefined);
+  assert.match(String(logins[0]), /^([\w=-]{4})+$/);
+  assert.deepEqual(JSON.parse(Buffer.from(String(logins[0]), "base64url").toString()), {
     username: "ann",
     password: "???>>>~",
     serveraddress: "https://index.docker.io/v1/",
@@ -36,7 +38,7 @@ test("an engine gets a login in the base64 of Go, and only for the pull", async 
 
 test("a pull that needs a login says how to give one", async (t) => {
   const { api } = await engineWith(t, { "/images/create": { error: "no basic auth credentials" } });
-  await assert.rejects(pullIfMissing(api, "example.org/box", undefined, signal), /weft login example.org/);
+  await assert.rejects(pullImage(api, "example.org/box", undefined, signal), /weft login example.org/);
 });
 
 test("Docker tells an image's digest", async (t) => {

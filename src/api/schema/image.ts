@@ -68,6 +68,9 @@ export const Image = z
     Id: z.string(),
     RepoTags: z.array(z.string()),
     RepoDigests: z.array(z.string()),
+    PulledAs: z.string().optional().meta({
+      description: "The reference by which a task pulled the image. Only such images are garbage-collected.",
+    }),
     Created: Time,
     Size: z.number().int().meta({ description: "Bytes of all its layers. Other images may share them." }),
     Architecture: z.string(),

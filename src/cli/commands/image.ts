@@ -91,7 +91,10 @@ const listing: Listing<Row> = {
 
 function rowsOf(image: Image): readonly Row[] {
   const [Repository = "<none>"] = image.RepoDigests[0]?.split("@") ?? [];
-  if (image.RepoTags.length === 0) return [{ ...image, Repository, Tag: "<none>" }];
+  // A task pulls by digest, so its tag only describes the image and cannot be used to refer to it.
+  const pinnedTag = image.PulledAs && parseImageName(image.PulledAs).tag;
+  if (image.RepoTags.length === 0)
+    return [{ ...image, Repository, Tag: pinnedTag ? `<${pinnedTag}>` : "<none>" }];
   return image.RepoTags.map((name) => {
     const colon = name.lastIndexOf(":");
     return { ...image, Repository: name.slice(0, colon), Tag: name.slice(colon + 1) };

@@ -55,6 +55,11 @@ export function fullName({ registry, repository, tag, digest }: ImageName): stri
   return `${registry}/${repository}${digest === undefined ? `:${tag}` : `@${digest}`}`;
 }
 
+/** Returns the {@link fullName} of an image reference. Throws INVALID_NAME. */
+export function canonicalName(text: string): string {
+  return fullName(parseImageName(text));
+}
+
 /** Returns a {@link fullName} as users write it. */
 export function shortName(full: string): string {
   return full.replace(/^docker\.io\/(library\/(?!.*\/))?/, "");

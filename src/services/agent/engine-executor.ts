@@ -4,8 +4,8 @@ import type { Login, VolumeCreate } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
 import { compact, deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
-import { EngineApi, nameOption, publishOption, pullIfMissing } from "../../engines/index.ts";
-import { ImageHealth } from "../../images/index.ts";
+import { EngineApi, EngineTaskImages, nameOption, publishOption } from "../../engines/index.ts";
+import { ImageHealth, type UnusedImage } from "../../images/index.ts";
 import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { execByEngine } from "./engine-exec.ts";
@@ -71,7 +71,16 @@ export class EngineExecutor implements Executor {
   }
 
   async pull(image: string, login: Login | undefined, signal: AbortSignal): Promise<void> {
-    await pullIfMissing(this.#requireApi(), image, login, signal);
+    await this.#imagesOf(this.#requireApi()).pull(image, login, signal);
+  }
+
+  async unusedImages(): Promise<readonly UnusedImage[]> {
+    const api = this.#api;
+    return api === undefined ? [] : this.#imagesOf(api).unused();
+  }
+
+  #imagesOf(api: EngineApi): EngineTaskImages {
+    return new EngineTaskImages(api, this.#controller.own("engines"));
   }
 
   async start(task: FilledTask): Promise<void> {

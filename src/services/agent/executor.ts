@@ -2,6 +2,7 @@ import type { ExecCreate, HealthCheck, Login, VolumeCreate } from "../../api/ind
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
+import type { UnusedImage } from "../../images/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import type { LogLine, LogRequest, NodeVolume } from "../protocol.ts";
 import { ownTasks } from "./own-tasks.ts";
@@ -14,6 +15,8 @@ export interface Executor {
   find(task: string): Promise<TaskContainer | undefined>;
   /** Gets an image, unless the executor has it. */
   pull(image: string, login: Login | undefined, signal: AbortSignal): Promise<void>;
+  /** Returns the images that {@link pull} added and that no container uses. */
+  unusedImages(): Promise<readonly UnusedImage[]>;
   /** Creates a task's container and starts it. The task's secrets are among its mounts. After an error, there is no container. */
   start(task: FilledTask): Promise<void>;
   /** Returns the named volumes that the executor has. */

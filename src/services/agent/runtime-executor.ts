@@ -10,7 +10,7 @@ import type { NodeRecords } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type ContainerRecord, namespacesOf, requireProcess, volumesOf } from "../../containers/index.ts";
 import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
-import type { Images } from "../../images/index.ts";
+import type { Images, UnusedImage } from "../../images/index.ts";
 import { execAttached, execWithOutput, type Launcher } from "../../runtime/index.ts";
 import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
@@ -23,7 +23,7 @@ export interface RuntimeExecutorInit {
   readonly registry: ContainerRegistry;
   readonly launcher: Launcher;
   readonly host: Pick<HostOperations, "logs" | "execSandbox">;
-  readonly images: Pick<Images, "find" | "pull">;
+  readonly images: Pick<Images, "find" | "pull" | "unusedTaskImages">;
   readonly volumes: Pick<Volumes, "existing" | "createVolume" | "tryMount">;
   readonly records: Pick<NodeRecords, "all">;
 }
@@ -59,7 +59,11 @@ export class RuntimeExecutor implements Executor {
   }
 
   async pull(Name: string, Login: Login | undefined, signal: AbortSignal): Promise<void> {
-    await this.#init.images.pull({ Name, IfMissing: true, ...compact({ Login }) }, signal);
+    await this.#init.images.pull({ Name, IfMissing: true, isForTask: true, ...compact({ Login }) }, signal);
+  }
+
+  async unusedImages(): Promise<readonly UnusedImage[]> {
+    return this.#init.images.unusedTaskImages();
   }
 
   async start(task: FilledTask): Promise<void> {

@@ -25,6 +25,7 @@ import {
 } from "../records.ts";
 import { reportTasks } from "../routes.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
+import { collectionPace, ImageCollector } from "./image-collector.ts";
 import { ownTask, ownTasks } from "./own-tasks.ts";
 import { liveTask, type TaskContext } from "./task-life.ts";
 import { taskLogs } from "./task-logs.ts";
@@ -94,6 +95,10 @@ export class TaskAgent {
       void this.#jobs.add("containers of former tasks").retry(pace, async () => {
         for (const id of await executor.tasks()) this.#follow(id, executor);
       });
+    for (const executor of [runtime, engine]) {
+      const collector = new ImageCollector({ ...this.#init, executor, pulls: this.#pulls });
+      void this.#jobs.add("image garbage collection").repeat(collectionPace, () => collector.collect());
+    }
   }
 
   /**

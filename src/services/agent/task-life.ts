@@ -12,6 +12,7 @@ import {
   waitUntil,
 } from "../../core/index.ts";
 import { ttlSeconds } from "../../dns/index.ts";
+import { canonicalName } from "../../images/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
 import type { FilledTask } from "../placeholders.ts";
@@ -47,7 +48,7 @@ export interface TaskContext {
   readonly clock: Clock;
   /** Limits how many tasks of the host start at a time. */
   readonly starts: ConcurrencyLimit;
-  /** Held while an image is pulled, by its name. */
+  /** Held while an image is pulled or garbage-collected, by its canonical name. */
   readonly pulls: KeyedLock;
   /** Called with the process of a running task, also if an earlier daemon has started it. */
   readonly onRun?: ((task: FilledTask, pid: number) => void) | undefined;
@@ -169,7 +170,7 @@ async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTas
     const answer = task.spec.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
     await executor.pull(Image, answer?.Login, signal);
   };
-  await unlessAborted(signal, pulls.run(Image, pull));
+  await unlessAborted(signal, pulls.run(canonicalName(Image), pull));
 }
 
 /** Waits for a container to exit, and returns the task's final status. */

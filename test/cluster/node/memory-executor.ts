@@ -80,6 +80,10 @@ export class MemoryExecutor implements Executor {
       volumes.set(volume.Name, { ...volume, Engine: "weft", Driver: "local", Mountpoint: "" });
   }
 
+  async unusedImages() {
+    return [];
+  }
+
   async start(task: FilledTask): Promise<void> {
     const { containers, controller, life } = this.#init;
     const { Networks, Ports, Labels } = sandboxRequest(task);

@@ -7,6 +7,7 @@ import { tablesWith } from "../../../src/cluster/manager/tables.ts";
 import { Questions } from "../../../src/cluster/questions/questions.ts";
 import type { Endpoint } from "../../../src/cnm/index.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
+import type { UnusedImage } from "../../../src/images/index.ts";
 import type { Listener } from "../../../src/kernel/index.ts";
 import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
 import { ownTask } from "../../../src/services/agent/own-tasks.ts";
@@ -24,7 +25,7 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../../../src/services/records.ts";
-import { fetchLogin, fetchSecret } from "../../../src/services/routes.ts";
+import { fetchLogin, fetchSecret, isImageRetained } from "../../../src/services/routes.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { DaemonLife } from "../../cluster/node/daemon-life.ts";
 import { testJobs } from "../../core/job-fixture.ts";
@@ -164,6 +165,9 @@ export class AgentScene {
   readonly started: FilledTask[] = [];
   /** Gets each image. */
   onPull: Executor["pull"] = async () => {};
+  unusedImages: readonly UnusedImage[] = [];
+  /** The manager's response for every image. */
+  retainsImages = false;
   /** Prepares each new container. */
   onStart = async (_container: ScriptedContainer) => {};
   /** What listens in each container. */
@@ -185,7 +189,7 @@ export class AgentScene {
       node,
       executors: {
         runtime: { ...executor, has: (task) => this.containers.has(task) },
-        engine: { ...executor, tasks: async () => [], start, isAdded: true },
+        engine: { ...executor, tasks: async () => [], unusedImages: async () => [], start, isAdded: true },
       },
       secretFiles: this.#secretFiles(),
       addressesOf: () => [],
@@ -296,6 +300,7 @@ export class AgentScene {
       volumes: async () => [],
       usersOf: async () => [],
       prepareVolume: async () => {},
+      unusedImages: async () => this.unusedImages,
       pull: (...request) => this.onPull(...request),
       start: async (task) => {
         const { id } = task;
@@ -310,6 +315,7 @@ export class AgentScene {
   /** Records reports as a manager does. */
   async #answer(route: unknown, body: unknown): Promise<unknown> {
     this.#throw(this.faults.manager);
+    if (route === isImageRetained) return { Retained: this.retainsImages };
     if (route === fetchSecret) return { Data: btoa("password") };
     if (route === fetchLogin)
       return { Login: { Registry: "example.org", Username: "ann", Password: "secret" } };

@@ -9,6 +9,7 @@ import type { Controller } from "../../../src/cnm/index.ts";
 import { shortId, taskLabel } from "../../../src/core/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/index.ts";
+import { MemoryStore } from "../../../src/store/index.ts";
 import { temporaryFolder } from "../../store/temporary-folder.ts";
 import { taskRecord } from "./agent-scene.ts";
 
@@ -39,8 +40,8 @@ async function podmanWith(t: TestContext, answers: Readonly<Record<string, unkno
 }
 
 function executorAt(podmanSocket: string): EngineExecutor {
-  const controller: Pick<Controller, "sandboxes"> = { sandboxes: () => [] };
-  return new EngineExecutor({ podmanSocket } as HostEngines, controller as Controller, {
+  const controller = { sandboxes: () => [], own: () => new MemoryStore() };
+  return new EngineExecutor({ podmanSocket } as HostEngines, controller as unknown as Controller, {
     tryMount: async () => {},
   }); // the executor uses nothing else
 }
@@ -59,20 +60,28 @@ for (const [Name, pulled] of [
   test(`the missing image ${Name} is pulled as ${pulled}`, async (t) => {
     const { executor, requests } = await podmanWith(t, {
       [`GET /images/${Name}/json`]: 404,
+      "GET /images/json": [],
       "POST /containers/create": { Id: "c1" },
     });
     await executor.pull(Name, undefined, signal);
     await executor.start(taskRecord({}, withImage(Name)));
-    assert.deepEqual(requests.slice(1), [
-      `POST /images/create?fromImage=${pulled}`,
-      "POST /containers/create?name=web.1",
-      "POST /containers/c1/start",
-    ]);
+    assert.deepEqual(
+      requests.filter((request) => request.startsWith("POST")),
+      [
+        `POST /images/create?fromImage=${pulled}`,
+        "POST /containers/create?name=web.1",
+        "POST /containers/c1/start",
+      ],
+    );
   });
 
 test("a pull that fails says why, also if it fails late", async (t) => {
   for (const answer of [500, '{"status":"pulling"}\n{"error":"no"}\n']) {
-    const { executor } = await podmanWith(t, { "GET /images/box/json": 404, "POST /images/create": answer });
+    const { executor } = await podmanWith(t, {
+      "GET /images/box/json": 404,
+      "GET /images/json": [],
+      "POST /images/create": answer,
+    });
     await assert.rejects(executor.pull("box", undefined, signal), {
       code: "ENGINE",
       message: "cannot pull image box: no",

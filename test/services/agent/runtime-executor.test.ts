@@ -26,12 +26,20 @@ containerTest(
       registry,
       manager,
       host,
-      images: { find: noImage, pull: noImage },
+      images: {
+        find: noImage,
+        pull: async (request) => {
+          assert.equal(request.isForTask, true);
+          throw new Error("registry is down");
+        },
+        unusedTaskImages: () => [],
+      },
       records: { all: () => new Map() },
       launcher: new Launcher({ root: "/not/there" }),
     });
     const Sandbox = { Command: { Args: ["serve"] }, NetworkMode: "bridge", Labels: { [taskLabel]: "t1" } };
     const task = taskRecord({}, { Sandbox, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
+    await assert.rejects(executor.pull("box", undefined, signal), /registry is down/);
     await executor.start(task);
     await manager.createSandbox(withCommand("other"), { start: true });
     assert.deepEqual(

@@ -242,6 +242,7 @@ test("an engine runs only tasks with an image, only if it was added, and none th
       usersOf: assert.fail,
       prepareVolume: () => assert.fail(),
       pull: assert.fail,
+      unusedImages: assert.fail,
       find: assert.fail,
       start: () => assert.fail(),
     };

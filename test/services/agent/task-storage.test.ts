@@ -26,6 +26,7 @@ function executorWith(...volumes: Partial<StoredVolume>[]): Executor {
     tasks: unused,
     find: unused,
     pull: unused,
+    unusedImages: unused,
     start: unused,
     usersOf: async () => [],
     prepareVolume: async () => {},

@@ -1,0 +1,93 @@
+import { z } from "zod";
+import type { Login } from "../api/index.ts";
+import { canonicalName, type UnusedImage } from "../images/index.ts";
+import { arrayOf, recordOf, type Store, Table } from "../store/index.ts";
+import type { EngineApi } from "./engine-api.ts";
+import { pullImage } from "./engine-images.ts";
+
+/** The images that weft pulled, by `ENGINE/ID`, with the canonical names that it pulled them by. */
+const pulledTable = new Table("pulled-image", recordOf({ id: z.string(), names: arrayOf(z.string()) }));
+
+/** Podman omits the algorithm in some responses, but needs it to look up a missing image. */
+const ImageId = z.string().transform((id) => (id.startsWith("sha256:") ? id : `sha256:${id}`));
+const Names = z
+  .array(z.string())
+  .nullish()
+  .transform((names) => names ?? []);
+const InspectedImage = z.object({ Id: ImageId, RepoTags: Names, RepoDigests: Names });
+const ImageList = z.array(z.object({ Id: ImageId, ParentId: ImageId }));
+const ContainerList = z.array(z.object({ ImageID: ImageId }));
+
+/**
+ * Tracks the images that weft pulled into Docker or Podman for tasks. An engine does not record who pulled an image, so weft owns only
+ * those that its own pull added, and only while nobody else has tagged them. All methods throw ENGINE and the store's errors.
+ */
+export class EngineTaskImages {
+  readonly #api: EngineApi;
+  readonly #store: Pick<Store, "get" | "range" | "transact">;
+
+  constructor(api: EngineApi, store: Pick<Store, "get" | "range" | "transact">) {
+    this.#api = api;
+    this.#store = store;
+  }
+
+  /** Pulls an image unless the engine has it. */
+  async pull(name: string, login: Login | undefined, signal: AbortSignal): Promise<void> {
+    if ((await this.#inspect(name)) !== undefined) return;
+    const existing = await this.#api.get("/images/json?all=1", ImageList);
+    await pullImage(this.#api, name, login, signal);
+    const id = (await this.#inspect(name))?.Id;
+    if (id === undefined) return;
+    await this.#store.transact((transaction) => {
+      const known = pulledTable.get(transaction, this.#keyOf(id));
+      if (known === undefined && existing.some(({ Id }) => Id === id)) return; // the user's image under another name
+      pulledTable.put(transaction, this.#keyOf(id), {
+        id,
+        names: [...(known?.names ?? []), canonicalName(name)],
+      });
+    });
+  }
+
+  /** Returns weft's images that no container or child image uses. Forgets those that the user has removed or tagged. */
+  async unused(): Promise<readonly UnusedImage[]> {
+    const pulled = pulledTable.list(this.#store, this.#keyOf(""));
+    if (pulled.length === 0) return [];
+    const containers = await this.#api.get("/containers/json?all=1", ContainerList);
+    const images = await this.#api.get("/images/json?all=1", ImageList);
+    const used = new Set([
+      ...containers.map(({ ImageID }) => ImageID),
+      ...images.map(({ ParentId }) => ParentId),
+    ]);
+    const unused: UnusedImage[] = [];
+    for (const { id, names } of pulled) {
+      const image = await this.#inspect(id);
+      if (image === undefined || image.RepoTags.some((tag) => !names.includes(canonicalName(tag)))) {
+        await this.#forget(id);
+      } else if (!used.has(id)) {
+        const allNames = new Set([...names, ...image.RepoDigests.map(canonicalName)]);
+        unused.push({ id, names: [...allNames], remove: () => this.#remove(id, names) });
+      }
+    }
+    return unused;
+  }
+
+  /** Never uses force, which would also remove containers. Without it, an image in several repositories must be removed name by name. */
+  async #remove(id: string, names: readonly string[]): Promise<void> {
+    for (const reference of [...names, id])
+      if ((await this.#inspect(reference))?.Id === id)
+        await this.#api.delete(`/images/${reference}?noprune=1`);
+    await this.#forget(id);
+  }
+
+  async #forget(id: string): Promise<void> {
+    await this.#store.transact((transaction) => pulledTable.delete(transaction, this.#keyOf(id)));
+  }
+
+  #inspect(reference: string) {
+    return this.#api.find(`/images/${reference}/json`, InspectedImage);
+  }
+
+  #keyOf(id: string): string {
+    return `${this.#api.name}/${id}`;
+  }
+}

@@ -1,0 +1,50 @@
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import type { z } from "zod";
+import { EngineApi, EngineTaskImages } from "../../src/engines/index.ts";
+import { MemoryStore } from "../../src/store/index.ts";
+
+const name = "example.org/app:1";
+const image = { Id: "sha256:a1", RepoTags: [name], ParentId: "" };
+type Responses = Record<string, unknown>;
+
+/** Pulls an image from a fake engine, collects garbage, and returns the DELETE requests. The responses apply before and after the pull. */
+async function deletions(t: TestContext, before: Responses, after: Responses): Promise<readonly unknown[]> {
+  const api = new EngineApi("/not/there");
+  const responses: Responses = { "/images/json?all=1": [], "/containers/json?all=1": [], ...before };
+  for (const method of ["get", "find"] as const)
+    t.mock.method(api, method, async (path: string, schema: z.ZodType) =>
+      schema.optional().parse(responses[path]),
+    );
+  t.mock.method(api, "post", async () => {
+    Object.assign(responses, { [`/images/${name}/json`]: image, "/images/sha256:a1/json": image });
+    return "";
+  });
+  const { mock } = t.mock.method(api, "delete", async () => {});
+  const store = new MemoryStore();
+  await new EngineTaskImages(api, store).pull(name, undefined, t.signal);
+  Object.assign(responses, after);
+  for (const unused of await new EngineTaskImages(api, store).unused()) await unused.remove();
+  return mock.calls.map(({ arguments: [path] }) => path);
+}
+
+test("removes an unused image without force", async (t) => {
+  assert.deepEqual(await deletions(t, {}, {}), [`/images/${name}?noprune=1`, "/images/sha256:a1?noprune=1"]);
+});
+
+test("keeps a tag that the user has moved to another image", async (t) => {
+  assert.deepEqual(await deletions(t, {}, { [`/images/${name}/json`]: { Id: "b2" } }), [
+    "/images/sha256:a1?noprune=1",
+  ]);
+});
+
+for (const [reason, before, after] of [
+  ["was already present", { [`/images/${name}/json`]: image, "/images/sha256:a1/json": image }, {}],
+  ["was already present under another name", { "/images/json?all=1": [image] }, {}],
+  ["the user has tagged", {}, { "/images/sha256:a1/json": { ...image, RepoTags: [name, "mine:1"] } }],
+  ["a container uses", {}, { "/containers/json?all=1": [{ ImageID: "a1" }] }],
+  ["another image is built on", {}, { "/images/json?all=1": [{ Id: "b2", ParentId: image.Id }] }],
+] as const)
+  test(`keeps an image that ${reason}`, async (t) => {
+    assert.deepEqual(await deletions(t, before, after), []);
+  });
