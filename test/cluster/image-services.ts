@@ -70,7 +70,10 @@ export function imageServiceTests(engine: TestEngine): void {
     "weft runs an image that only the engine has": imageOfEngine,
     "a task says why it could not start": failedStarts,
     "only unused images that weft pulled are garbage-collected": garbageCollection,
-    "a failed task reports the cause": ({ nodes }: ClusterScene) => checkFailureReasons(nodes[0], "box"),
+    "a failed task reports the cause": ({ nodes }: ClusterScene) =>
+      checkFailureReasons(nodes[0], ["box"], {
+        reportsOom: engine.program !== "podman" || engine.version !== "4",
+      }),
     "exec and port-forward reach a task on another node": channels,
   };
   for (const [name, work] of Object.entries(tests))

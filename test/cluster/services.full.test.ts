@@ -104,7 +104,7 @@ clusterTest(
 );
 
 clusterTest("a failed task reports the cause", ({ nodes }) =>
-  checkFailureReasons(nodes[0], "--rootfs", "/var/lib/rootfs"),
+  checkFailureReasons(nodes[0], ["--rootfs", "/var/lib/rootfs"]),
 );
 
 clusterTest(

@@ -86,7 +86,11 @@ export async function untilReached(
 }
 
 /** Checks that failed tasks report an out-of-memory kill and health check output. `source` is an image or a `--rootfs` option. */
-export async function checkFailureReasons(manager: TestNode, ...source: readonly string[]): Promise<void> {
+export async function checkFailureReasons(
+  manager: TestNode,
+  source: readonly string[],
+  { reportsOom = true } = {},
+): Promise<void> {
   const create = "service create -d --restart-condition none --stop-grace-period 0s".split(" ");
   const check = ["--health-interval", "0.1s", "--health-retries", "1", "--health-cmd"];
   const cases = [
@@ -94,7 +98,7 @@ export async function checkFailureReasons(manager: TestNode, ...source: readonly
       name: "oom",
       options: ["-m", "50m"],
       script: "exec dd if=/dev/zero of=/dev/null bs=400M count=1",
-      message: "exited with code 137 (out of memory)",
+      message: `exited with code 137 (${reportsOom ? "" : "killed, possibly "}out of memory)`,
     },
     {
       name: "sick",

@@ -48,6 +48,7 @@ test("a task of a service without a VIP drains for as long as its address may be
 for (const [status, report] of [
   [0, "complete: exited with code 0"],
   [3, "failed: exited with code 3"],
+  [137, "failed: exited with code 137 (killed, possibly out of memory)"],
   [null, "failed: stopped without an exit code, possibly because the node rebooted"],
 ] as const)
   test(`a task whose command ends with ${status} is reported, and its container stays for its output`, async () => {
