@@ -96,19 +96,9 @@ export class Volumes implements VolumeOperations {
     return all.filter(volumeFilter(filters));
   }
 
-  /** Returns the volumes that a container would find. For a plain volume, that depends on its directory and not on its record. */
+  /** Returns all volumes, except plain ones whose directory has been deleted behind weft's back. */
   existing(): readonly Volume[] {
-    const { records } = this.#init;
-    const plain = namesIn(this.#folder).filter(
-      (name) => !name.startsWith(removedPrefix) && existsSync(join(this.#folder, name, "_data")),
-    );
-    const known = volumeTable
-      .list(records)
-      .filter((volume) => !isPlain(volume) || plain.includes(volume.Name));
-    const unrecorded = plain
-      .filter((name) => !known.some(({ Name }) => Name === name))
-      .map((Name) => ({ Name, Labels: {}, Options: {}, created: 0 }));
-    return [...known, ...unrecorded].map((volume) => this.#view(volume));
+    return this.volumes({}).filter((volume) => !isPlain(volume) || existsSync(volume.Mountpoint));
   }
 
   /** Checks that a volume with options can be mounted, without creating it. Throws VOLUME_UNAVAILABLE. */

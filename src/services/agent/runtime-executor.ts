@@ -88,8 +88,9 @@ export class RuntimeExecutor implements Executor {
 
   async prepareVolume(request: VolumeCreate): Promise<void> {
     const { volumes } = this.#init;
-    const volume = await volumes.createVolume(request);
-    if (volume.Options.device !== undefined) await volumes.tryMount(volume);
+    const volume = volumes.existing().find(({ Name }) => Name === request.Name) ?? request;
+    if (volume.Options.device !== undefined) await volumes.tryMount(volume); // first, because options cannot be corrected later
+    await volumes.createVolume(request);
   }
 
   async find(task: string): Promise<TaskContainer | undefined> {
