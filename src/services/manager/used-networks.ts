@@ -18,12 +18,14 @@ export interface UsedNetwork {
 export function usedNetworks(
   networks: readonly ClusterNetwork[],
   index: TaskIndex,
-  { id, spec }: ServiceRecord,
+  { id, spec, update, previous }: ServiceRecord,
   unindexed: readonly TaskSandbox[] = [],
 ): readonly UsedNetwork[] {
   const sandboxes = [
     spec.Sandbox,
     ...unindexed,
+    // While an update is paused, tasks restart with the previous configuration.
+    ...(update?.state === "paused" && previous ? [previous.spec.Sandbox] : []),
     ...index.templatesOf(id, { onlyLive: true }).map(({ sandbox }) => sandbox),
   ];
   const names = new Set(sandboxes.flatMap(({ Networks }) => Networks.map(({ Network }) => Network)));

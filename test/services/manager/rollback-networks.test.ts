@@ -33,3 +33,15 @@ test("every live task keeps its VIP during an automatic rollback to another netw
     [good.id],
   );
 });
+
+test("a task that restarts during a paused update keeps the VIP of its old network", async () => {
+  const world = await worldOf(1);
+  await world.put({ Sandbox: { Command: { Image: "app:1" } } });
+  await world.run(1000);
+  const before = virtualTable.list(world.store);
+  await world.put({ Sandbox: { Command: { Image: "app:typo" }, NetworkMode: "host" } });
+  await world.run(3000);
+  await world.fail(world.running[0] ?? assert.fail());
+  await world.run(10_000);
+  assert.deepEqual([world.running.length, virtualTable.list(world.store)], [1, before]);
+});
