@@ -7,6 +7,7 @@
 import { z } from "zod";
 import type { Mount } from "../api/index.ts";
 import { ClusterTable, type NodeRecord } from "../cluster/index.ts";
+import { isDiscoverySocket, isDockerSocket } from "../core/index.ts";
 import { arrayOf, IdText, recordOf, type Transaction } from "../store/index.ts";
 import { fillForSlot } from "./placeholders.ts";
 import type { StorageKind } from "./protocol.ts";
@@ -71,6 +72,7 @@ export function volumeKind(settings: Mount["Volume"]): StorageKind {
 
 /** Whether a mount may let a task change data that outlives it. Only the task's node knows for sure. */
 export function mayPersistWrites({ Type, Source, ReadOnly, Volume }: Mount): boolean {
+  if (isDockerSocket(Source) || isDiscoverySocket(Source)) return false;
   return Type !== "tmpfs" && Source !== "" && !ReadOnly && volumeKind(Volume) !== "disposable";
 }
 

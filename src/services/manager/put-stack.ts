@@ -12,7 +12,7 @@ import { releaseChosen } from "./service-addresses.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
-import { checkVolumePlacement } from "./volume-checks.ts";
+import { checkVolumePlacement, refuseRenamedWriter } from "./volume-checks.ts";
 
 /** The parts that a stack should have. */
 export interface StackRequest {
@@ -80,6 +80,11 @@ export function putStack(
   const services = stack.services.map((spec) =>
     changeOf("service", spec.Name, () => {
       const previous = deployed.find((service) => service.spec.Name === spec.Name);
+      if (previous === undefined && !stack.prune)
+        refuseRenamedWriter(
+          spec,
+          deployed.filter((other) => !stays(other)),
+        );
       const service = putService(transaction, parts, asPartOf(stack.name, spec, previous), previous);
       checkVolumePlacement(transaction, service);
       shareLogin(transaction, parts.index, service, stack.logins ?? []);

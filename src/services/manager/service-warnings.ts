@@ -26,9 +26,7 @@ export function serviceWarnings(reader: StoreReader, service: ServiceRecord): st
 }
 
 function overlappingWriters({ Name, Sandbox, Update }: ServiceSpec): readonly string[] {
-  const sources = Sandbox.Command.Mounts.filter(mayPersistWrites)
-    .map(({ Source }) => Source)
-    .filter((source) => !isDockerSocket(source) && !isDiscoverySocket(source));
+  const sources = Sandbox.Command.Mounts.filter(mayPersistWrites).map(({ Source }) => Source);
   if (Update.Order !== "start-first" || sources.length === 0) return [];
   return [
     `with start-first, two tasks of service ${Name} write to ${sources.join(", ")} at the same time, which corrupts most databases. Use stop-first unless the application supports this`,

@@ -1,10 +1,11 @@
 // What a command that changes a service checks and says about the service's volumes.
 
+import type { ServiceSpec } from "../../api/index.ts";
 import { nodeTable } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
-import { bindingTable, disposableLabel, localVolumes, statefulSlots } from "../storage.ts";
+import { bindingTable, disposableLabel, localVolumes, mayPersistWrites, statefulSlots } from "../storage.ts";
 import { matches } from "./constraints.ts";
 import { isOn, isRequired, locateVolumes, nodeNames, type VolumeLocation } from "./volume-placement.ts";
 
@@ -40,6 +41,27 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
   }
 }
 
+/**
+ * Throws VOLUME_CONFLICT if a new service of a stack looks like a renamed one. `leftovers` are the services that are no longer in the
+ * stack's files but keep running, so both would write to the same data.
+ */
+export function refuseRenamedWriter(
+  { Name, Sandbox }: ServiceSpec,
+  leftovers: readonly ServiceRecord[],
+): void {
+  for (const { spec } of leftovers.filter((service) => service.spec.Replicas > 0))
+    for (const { Source, Target } of spec.Sandbox.Command.Mounts.filter(mayPersistWrites))
+      if (
+        Sandbox.Command.Mounts.some(
+          (mount) => !mount.ReadOnly && mount.Source === Source && mount.Target === Target,
+        )
+      )
+        throw new WeftError(
+          "VOLUME_CONFLICT",
+          `service ${spec.Name} is not in the Compose file, but still writes to ${Source}. If ${Name} replaces it, deploy with --prune. Otherwise, include both services`,
+        );
+}
+
 /** Describes how volumes affect a service's placement. A command prints only the notices that its change has caused. */
 export function volumeNotices(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Mode, Constraints } = service.spec;
@@ -64,7 +86,11 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
       `service ${Name} stays on the node that has volume ${written.join(", ")} and will not fail over. If the data is disposable, label the volume ${disposableLabel}=true`,
     );
   for (const { name, isPerNode } of volumes)
-    if ((isPerNode && !isPinned) || isUsedElsewhere(reader, service, name))
+    if (isPerNode)
+      notices.push(
+        `volume ${name} of service ${Name} spans nodes: replicas on the same node write to the same files, and other nodes get separate, unsynchronized copies`,
+      );
+    else if (isUsedElsewhere(reader, service, name))
       notices.push(
         `volume ${name} of service ${Name} spans nodes: each node has a separate copy, and they are not synchronized`,
       );

@@ -177,3 +177,21 @@ test("neither a claim nor a constraint overrides a binding", async () => {
   await world.run(3000);
   assert.equal(placesOf(world), "renamed.1@1");
 });
+
+test("renaming a writer in a stack requires --prune", async () => {
+  for (const mount of [a, nfs]) {
+    const { services } = await worldOf(1);
+    const deploy = (names: string[], prune = false) =>
+      services.deploy({
+        name: "app",
+        networks: [],
+        services: names.map((name) => specWith(name, [mount])),
+        prune,
+      });
+    await deploy(["db"]);
+    await assert.rejects(deploy(["postgres"]), /db is not in the Compose file.*--prune/);
+    await deploy(["postgres"], true);
+    await deploy(["postgres", "backup"]);
+    await deploy(["postgres"]);
+  }
+});
