@@ -15,6 +15,7 @@ import {
   bindingTable,
   type Claim,
   type Claims,
+  claimants,
   claimTable,
   localVolumes,
   putClaims,
@@ -25,14 +26,8 @@ const allNodes = { nodes: "all", silenceMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
 const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
 
-/** What the nodes have reported. There is a warning for each node that has not responded. */
-interface Survey {
-  readonly claims: Claims;
-  readonly warnings: readonly string[];
-}
-
 /** Looks for existing copies of the volumes that services are not bound to yet. Asks no node if there are none. */
-export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<Survey> {
+export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<Claims> {
   const users = new Map<string, ServiceSpec>();
   for (const spec of specs)
     for (const slot of statefulSlots({ id: noId, spec }))
@@ -45,7 +40,7 @@ export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]):
 async function survey(
   { manager, questions }: ClusterNode,
   users: ReadonlyMap<string, ServiceSpec | undefined>,
-): Promise<Survey> {
+): Promise<Claims> {
   const names = [...users.keys()];
   const responses = names.length === 0 ? [] : await questions.collect(volumesQuestion, { names }, allNodes);
   const isUsable = ({ Name, Engine, RunsImages, Kind }: NodeVolume) => {
@@ -57,22 +52,15 @@ async function survey(
   };
   const claimsFor = (name: string) =>
     responses.flatMap(({ node, items, failure }): readonly Claim[] => {
-      if (failure !== undefined)
-        return (claimTable.get(manager.store, name) ?? []).filter((claim) => claim.node === node);
+      const known = claimTable.get(manager.store, name)?.find((claim) => claim.node === node);
+      if (failure !== undefined) return [known ?? { node, content: "unknown" }];
       const volume = items.find((item) => item.Name === name && isUsable(item));
       if (volume === undefined) return [];
+      if (known?.content === "released") return [known];
       if (volume.Kind === "network") return [{ node, content: "network" }];
       return [{ node, content: volume.IsEmpty ? "empty" : "data" }];
     });
-  return {
-    claims: new Map(names.map((name) => [name, claimsFor(name)])),
-    warnings: responses
-      .filter(({ failure }) => failure !== undefined)
-      .map(
-        ({ hostname, failure }) =>
-          `could not check whether node ${hostname} already has volume ${names.join(", ")}: ${failure}`,
-      ),
-  };
+  return new Map(names.map((name) => [name, claimsFor(name)]));
 }
 
 /** Lists each node's volumes, and the bound volumes that no node has reported. Throws NOT_A_MANAGER and INVALID_OPTION. */
@@ -129,23 +117,28 @@ export async function releaseVolume(
   const holder = findHolder(store, name, hostname);
   const mounts = (service: ServiceRecord, slot: number) =>
     localVolumes(service, slot, holder).some((volume) => volume.name === name);
-  const users = () =>
-    services
-      .all()
-      .filter(
-        (service) =>
-          service.spec.Mode !== "global" &&
-          [1, ...statefulSlots(service)].some((slot) => mounts(service, slot)),
-      );
-  const { claims } = await survey(node, new Map([[name, users()[0]?.spec]]));
-  const copies = (claims.get(name) ?? []).filter((claim) => claim.node !== holder.id);
+  const affected = services
+    .all()
+    .filter(
+      (service) =>
+        service.spec.Mode !== "global" &&
+        [1, ...statefulSlots(service)].some((slot) => mounts(service, slot)),
+    );
+  const found = (await survey(node, new Map([[name, affected[0]?.spec]]))).get(name) ?? [];
+  const claims = found.map(
+    (claim): Claim => (claim.node === holder.id ? { ...claim, content: "released" } : claim),
+  );
+  const nodesWith = (...contents: Claim["content"][]) =>
+    claims
+      .filter(({ content }) => contents.includes(content))
+      .map((claim) => node.questions.hostnameOf(claim.node));
+  const copies = nodesWith("data", "network");
 
-  const affected = users();
   await store.transact(
     (transaction) => {
       for (const { service, slot, node } of bindingTable.find(transaction, "volume", name))
         if (node.id === holder.id) bindingTable.delete(transaction, bindingKey(service, slot, name));
-      putClaims(transaction, new Map([[name, copies]]));
+      putClaims(transaction, new Map([[name, claims]]));
       for (const service of affected)
         for (const task of services.index.tasksOf(service.id).filter(({ slot }) => mounts(service, slot))) {
           const { spec } = task;
@@ -169,7 +162,7 @@ export async function releaseVolume(
     },
     { afterWatchers: true },
   );
-  return { Node: holder.hostname, Copies: copies.map((claim) => node.questions.hostnameOf(claim.node)) };
+  return { Node: holder.hostname, Copies: copies, ReleasedCopies: nodesWith("released") };
 }
 
 /** Returns the node that keeps a volume's tasks, by a binding or else by a claim. */
@@ -180,9 +173,7 @@ function findHolder(reader: StoreReader, volume: string, wanted: string | undefi
     .find(reader, "volume", volume)
     .map(({ node }) => nodeTable.get(reader, node.id) ?? node)
     .filter(isWanted);
-  const claimed = (claimTable.get(reader, volume) ?? [])
-    .flatMap(({ node }) => nodeTable.get(reader, node) ?? [])
-    .filter(isWanted);
+  const claimed = claimants(reader, volume, "data", "empty", "network").filter(isWanted);
   const holders = bound.length > 0 ? bound : claimed;
   const names = new Set(holders.map(({ hostname }) => hostname));
   if (holders[0] === undefined)

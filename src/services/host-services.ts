@@ -186,11 +186,8 @@ export class HostServices implements ServiceOperations {
         .find(store, "name", name.toLowerCase())
         .flatMap((service) => volumeNotices(store, service));
     const known = new Set(specs.flatMap(({ Name }) => noticesOf(Name)));
-    const { claims, warnings } = await surveyVolumes(this.#node, specs);
-    const warningsFor = (name: string) => [
-      ...(name === specs[0]?.Name ? warnings : []),
-      ...noticesOf(name).filter((notice) => !known.has(notice)),
-    ];
+    const claims = await surveyVolumes(this.#node, specs);
+    const warningsFor = (name: string) => noticesOf(name).filter((notice) => !known.has(notice));
     return { claims, warningsFor };
   }
 

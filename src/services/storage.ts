@@ -6,9 +6,9 @@
 
 import { z } from "zod";
 import type { Mount } from "../api/index.ts";
-import { ClusterTable, type NodeRecord } from "../cluster/index.ts";
+import { ClusterTable, type NodeRecord, nodeTable } from "../cluster/index.ts";
 import { isDiscoverySocket, isDockerSocket } from "../core/index.ts";
-import { arrayOf, IdText, recordOf, type Transaction } from "../store/index.ts";
+import { arrayOf, IdText, recordOf, type StoreReader, type Transaction } from "../store/index.ts";
 import { fillForSlot } from "./placeholders.ts";
 import type { StorageKind } from "./protocol.ts";
 import type { ServiceRecord } from "./records.ts";
@@ -41,7 +41,11 @@ export function bindingKey(service: string, slot: number, volume = ""): string {
   return `${service}/${slot}/${volume}`;
 }
 
-const Claim = recordOf({ node: IdText, content: z.enum(["data", "empty", "network"]) });
+const Claim = recordOf({
+  node: IdText,
+  /** `released`: the operator has left this copy behind, so it is out of date. `unknown`: the node did not respond. */
+  content: z.enum(["data", "empty", "network", "released", "unknown"]),
+});
 export type Claim = z.infer<typeof Claim>;
 
 /** The nodes that last reported having a volume, by volume name. */
@@ -50,6 +54,16 @@ export const claimTable = new ClusterTable({
   schema: arrayOf(Claim),
   audience: "managers",
 });
+
+/** Returns the nodes whose claim for a volume has one of these contents. */
+export function claimants(
+  reader: StoreReader,
+  volume: string,
+  ...contents: readonly Claim["content"][]
+): readonly NodeRecord[] {
+  const claims = (claimTable.get(reader, volume) ?? []).filter(({ content }) => contents.includes(content));
+  return claims.flatMap(({ node }) => nodeTable.get(reader, node) ?? []);
+}
 
 /** The result of asking the nodes, by volume name. */
 export type Claims = ReadonlyMap<string, readonly Claim[]>;

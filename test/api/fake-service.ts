@@ -478,7 +478,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
         ],
       },
     ],
-    releaseVolume: async () => ({ Node: "node2", Copies: [] }),
+    releaseVolume: async () => ({ Node: "node2", Copies: [], ReleasedCopies: ["node2"] }),
     removeService: async () => {},
     deployStack: async () => [{ Kind: "service", Name: "app_web", Action: "created", Version: 1 }],
     removeStack: async () => [{ Kind: "service", Name: "app_web", Action: "removed" }],

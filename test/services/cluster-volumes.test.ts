@@ -77,15 +77,9 @@ test("after a node is lost, a release sends the task to the restored copy", asyn
   await run(services.createService(specWith("db", [volume()])));
   await scene.host(2).powerOff();
   await scene.pass(15);
-  assert.match(
-    (
-      await run(
-        services.createService(
-          specWith("other", [volume("new", { ReadOnly: true })], { Constraints: ["node.labels.a==b"] }),
-        ),
-      )
-    ).Warnings.join(),
-    /could not check whether node host2/,
+  await assert.rejects(
+    run(services.createService(specWith("other", [volume("new")]))),
+    /cannot check whether node host2/,
   );
   await run(scene.manager.removeNode(scene.idOf(2), { force: false }));
   addVolume(3);
@@ -99,6 +93,7 @@ test("after a node is lost, a release sends the task to the restored copy", asyn
   assert.deepEqual(await run(services.releaseVolume("data", undefined)), {
     Node: "host2",
     Copies: ["host3"],
+    ReleasedCopies: [],
   });
   assert.deepEqual(scene.counts(), [0, 0, 1]);
 });
@@ -117,4 +112,19 @@ test("an external network volume binds nothing, and its writer moves on shutdown
   await scene.host(2).stop("shutdown");
   await scene.pass(5);
   assert.deepEqual(scene.counts(), [0, 0, 1]);
+});
+
+test("a released copy is not used again unless a constraint asks for it", async () => {
+  const { scene, services, run, addVolume, update } = await threeHosts();
+  const releaseAndRestart = async (fields = {}) => {
+    await update({ Replicas: 0 });
+    await run(services.releaseVolume("data", undefined));
+    await update({ Replicas: 1, ...fields });
+    return scene.counts();
+  };
+  await run(services.createService(specWith("db", [volume()])));
+  addVolume(3);
+  assert.deepEqual(await releaseAndRestart(), [0, 0, 1]);
+  assert.deepEqual(await releaseAndRestart(), [0, 1, 0]);
+  assert.deepEqual(await releaseAndRestart({ Constraints: ["node.hostname==host1"] }), [1, 0, 0]);
 });

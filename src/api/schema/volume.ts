@@ -48,7 +48,10 @@ export type ClusterVolume = z.infer<typeof ClusterVolume>;
 export const VolumeRelease = z
   .strictObject({
     Node: z.string().meta({ description: "The node that the volume was bound to." }),
-    Copies: z.array(z.string()).meta({ description: "The other nodes that have a volume with this name." }),
+    Copies: z.array(z.string()).meta({ description: "The nodes with a copy that tasks can use now." }),
+    ReleasedCopies: z
+      .array(z.string())
+      .meta({ description: "The nodes with a released copy, which tasks avoid." }),
   })
   .meta({ id: "VolumeRelease" });
 export type VolumeRelease = z.infer<typeof VolumeRelease>;

@@ -130,12 +130,16 @@ function releaseCommand(command: Command, context: CliContext): void {
     .option("--node <node>", "Node to release, if the volume is bound to several")
     .action((names: readonly string[], { node }: { readonly node?: string }) =>
       context.forEach(names, async (name) => {
-        const { Node, Copies } = await context.client.releaseVolume(name, { node });
+        const { Node, Copies, ReleasedCopies } = await context.client.releaseVolume(name, { node });
         const outcome =
           Copies.length === 0
-            ? "Tasks on other nodes will start with an empty volume"
-            : `It also exists on ${Copies.join(", ")}`;
+            ? "Tasks will start with an empty volume"
+            : `Tasks will use the copy on ${Copies.join(", ")}`;
         await context.print(`Released volume ${name} from ${Node}. ${outcome}.\n`);
+        if (ReleasedCopies.length > 0)
+          await context.print(
+            `Old data remains on ${ReleasedCopies.join(", ")}. It is used only if a service has no other node.\n`,
+          );
       }),
     );
 }

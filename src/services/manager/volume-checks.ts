@@ -5,8 +5,15 @@ import { nodeTable } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
-import { bindingTable, disposableLabel, localVolumes, mayPersistWrites, statefulSlots } from "../storage.ts";
-import { matches } from "./constraints.ts";
+import {
+  bindingTable,
+  claimants,
+  disposableLabel,
+  localVolumes,
+  mayPersistWrites,
+  statefulSlots,
+} from "../storage.ts";
+import { matches, mayRunOn } from "./constraints.ts";
 import { isOn, isRequired, locateVolumes, nodeNames, type VolumeLocation } from "./volume-placement.ts";
 
 /** Throws VOLUME_CONFLICT if a slot could not run where its data is, or if it is unclear which copy it should use. */
@@ -17,6 +24,15 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
   for (const slot of statefulSlots(service)) {
     const locations = locateVolumes(reader, service, slot);
     const required = locations.filter(isRequired);
+    for (const { name, isWritable } of localVolumes(service, slot)) {
+      const silent = claimants(reader, name, "unknown").find((node) => mayRunOn(service, node));
+      const isFound =
+        bindingTable.find(reader, "volume", name).length > 0 || required.some((one) => one.name === name);
+      if (isWritable && silent !== undefined && !isFound)
+        throw conflict(
+          `cannot check whether node ${silent.hostname} already has data in volume ${name}. Retry when the node and its engine respond, or skip it with weft node update --availability drain ${silent.hostname}`,
+        );
+    }
     for (const location of locations) {
       const { name, evidence, isWritable, isPerNode } = location;
       const [excluded] = location.nodes
@@ -77,6 +93,15 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
   const volumes = localVolumes(service, 1).filter(
     ({ name }) => !locations.some((one) => one.name === name && one.evidence === "network"),
   );
+  for (const { name } of volumes) {
+    const unused = claimants(reader, name, "data", "released").filter(
+      ({ id }) => !locations.some((one) => one.name === name && isOn(one, id)),
+    );
+    if (unused.length > 0 && !locations.some((one) => one.name === name && isRequired(one)))
+      notices.push(
+        `service ${Name} starts with an empty volume ${name} unless it is confined to ${unused.map(({ hostname }) => hostname).join(" or ")}, where an older copy exists`,
+      );
+  }
   const written = volumes.filter(({ isWritable }) => isWritable).map(({ name }) => name);
   const isPinned =
     Constraints.some((constraint) => /^\s*node\.(id|hostname|labels\.\S+?)\s*==/i.test(constraint)) &&

@@ -9,7 +9,7 @@ import {
   bindingKey,
   bindingTable,
   type Claim,
-  claimTable,
+  claimants,
   type LocalVolume,
   localVolumes,
   statefulSlots,
@@ -45,16 +45,14 @@ export function locateVolumes(
     if (bound !== undefined) return { ...volume, name: bound.volume, evidence: "bound", nodes: [bound.node] };
 
     const bindings = bindingTable.find(reader, "volume", volume.name);
-    const claimed = (content: Claim["content"]) =>
-      (claimTable.get(reader, volume.name) ?? [])
-        .filter((claim) => claim.content === content)
-        .flatMap(({ node }) => nodeTable.get(reader, node) ?? []);
+    const claimed = (...contents: Claim["content"][]) => claimants(reader, volume.name, ...contents);
     const isTaken = ({ id }: Binding["node"]) =>
       volume.isPerNode && bindings.some((binding) => binding.service === Name && binding.node.id === id);
     const strongestFirst = [
       ["shared", [...new Map(bindings.map(({ node }) => [node.id, node])).values()]],
+      // Beside local data, a network volume of the same name is just another copy.
+      ["data", claimed("data").some(isEligible) ? claimed("data", "network") : []],
       ["network", claimed("network")],
-      ["data", claimed("data")],
       ["empty", volume.isWritable ? claimed("empty") : []],
     ] as const;
     for (const [evidence, holders] of strongestFirst) {
@@ -123,6 +121,8 @@ export function nodesForVolumes(
     prefer(({ id }) => isOn(location, id));
   for (const used of group.map(nodesOf)) prefer(({ id }) => used.has(id));
   for (const { spec } of group) prefer((node) => matches(node, spec.Constraints));
+  for (const { name } of [service, ...group].flatMap((member) => localVolumes(member, task.slot)))
+    prefer(({ id }) => !claimants(board.reader, name, "released").some((node) => node.id === id));
   // Each existing copy gets a replica before a new copy is created.
   for (const location of locations.filter((one) => !isRequired(one))) {
     const used = location.isPerNode ? nodesOf(service) : undefined;
@@ -137,9 +137,7 @@ export function nodesForVolumes(
  */
 function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly ServiceRecord[] {
   const volumesOf = (member: ServiceRecord) =>
-    localVolumes(member, 1).filter(
-      ({ name }) => !claimTable.get(reader, name)?.some(({ content }) => content === "network"),
-    );
+    localVolumes(member, 1).filter(({ name }) => claimants(reader, name, "network").length === 0);
   const fitsOneNode = (member: ServiceRecord) =>
     member.spec.Mode === "replicated" &&
     (member.spec.Replicas <= 1 || !volumesOf(member).some(({ isWritable }) => isWritable));
@@ -159,7 +157,7 @@ export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undef
   const { cluster, service } = slot;
   const obstacleOf = ({ id }: Binding["node"]) => {
     const [node, { state, reason }] = [cluster.node(id), cluster.statusOf(id)];
-    if (node === undefined) return "was removed. Restore the volume on another node, then run";
+    if (node === undefined) return "was removed. Rejoin it or restore the volume on another node, then run";
     if (state !== "ready")
       return `is ${state} (${reason}). Bring the node back, or leave the data behind with`;
     if (node.availability !== "active")

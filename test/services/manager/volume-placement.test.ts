@@ -131,6 +131,13 @@ const deployments: Readonly<
     "x.1@2 x.2@3",
   ],
   "a network volume on some nodes": [[specWith("x", [a])], { a: { 2: "network", 3: "network" } }, "x.1@2"],
+  "data beside a network volume": [
+    [specWith("x", [a])],
+    { a: { 2: "network", 3: "data" } },
+    /the copies may differ/,
+  ],
+  "a silent node": [[specWith("x", [a])], { a: { 2: "unknown" } }, /cannot check whether node host2/],
+  "a silent node outside the constraints": [[specWith("x", [a], on(3))], { a: { 2: "unknown" } }, "x.1@3"],
   "a claim outside the constraints": [[specWith("x", [a], on(2))], { a: { 3: "data" } }, "x.1@2"],
   "volumes on different nodes": [
     [specWith("x", [a, b])],
