@@ -118,6 +118,11 @@ function judge(slot: ServiceSlot, old: TaskRecord): Verdict {
       ? blocked("has failed to stop it. Run weft doctor there")
       : { kind: "stopping" };
 
+  // Once the slot has failed over, the old task does not hold up later restarts and updates.
+  const hasTakenOver = ({ created, status }: TaskRecord) =>
+    created > old.created && status.runningSince !== undefined;
+  if (hasEnded(old) && slot.tasks.some(hasTakenOver)) return { kind: "clear" };
+
   const { Replicas, Failover } = service.spec;
   const failover = Failover ?? (Replicas === 1 && storage.includes("network") ? "manual" : "auto");
   if (failover === "auto" && (isUnreachable || !writesSharedStorage(old))) return { kind: "clear" };

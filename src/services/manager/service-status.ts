@@ -10,6 +10,8 @@ import {
   hasEnded,
   hasFailed,
   isStuck,
+  isWriter,
+  mayBeRunning,
   publishedPorts,
   type ServiceRecord,
   type SlotKey,
@@ -122,14 +124,25 @@ function statusOfService(
       (known ? `node ${known.node.hostname} is ${known.status.state}: ${known.status.reason}` : status.state)
     );
   };
+  // Operators scale to zero before they touch the files, so that must not succeed on a guess.
+  const writers =
+    spec.Replicas > 0 ? [] : index.tasksOf(service.id).filter((task) => isWriter(task) && mayBeRunning(task));
+  const problems = [
+    ...culprits.sort(byAge).map((task) => `task ${task.name} does not run: ${reasonOf(task)}`),
+    ...writers
+      .filter(
+        ({ node, status }) => (node && !nodes.ready.has(node)) || status.presumedEnd?.cause === "timeout",
+      )
+      .map((task) => `task ${task.name} may still be running: ${reasonOf(task)}`),
+  ];
   return {
     ...service,
     virtuals,
     running: running.length,
     desired,
-    isSettled: isAtRest && served.size === desired,
+    isSettled: isAtRest && served.size === desired && writers.length === 0,
     isStable: !running.some(isMonitored),
-    failedTask: culprits.sort(byAge).find(hasEnded)?.name ?? service.update?.failure?.task,
+    failedTask: culprits.find(hasEnded)?.name ?? service.update?.failure?.task,
     warnings: [...new Set(running.flatMap(({ status }) => status.unmountedVolumes ?? []))].map(
       (paths) =>
         `the image of service ${spec.Name} stores data in ${paths}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,
@@ -138,7 +151,7 @@ function statusOfService(
     problems:
       fitsNowhere && isAtRest
         ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
-        : culprits.map((task) => `task ${task.name} does not run: ${reasonOf(task)}`),
+        : problems,
     closedPorts: [...new Set([...ports, ...deafTasks(spec.Name, running)])],
   };
 }

@@ -106,5 +106,20 @@ test("the operator ends the wait by allowing failover, or by forcing the node's 
     else await world.put({ Failover: "auto" });
     await world.run(2000);
     assert.equal(placesOf(world), "web.1@2");
+    await world.put({ Failover: "manual", ForceUpdate: 1 });
+    await world.run(10_000);
+    assert.equal(world.services.find("web").update?.state, "completed");
   }
+});
+
+test("scaling to zero does not succeed while a writer may still be running", async () => {
+  const world = await runningOnFirstNode([volume()]);
+  world.silent.add(nodeAt(world, 1).id);
+  await world.put({ Replicas: 0 });
+  await world.run(2000);
+  assert.equal(world.services.status()[0]?.isSettled, false);
+  assert.match(problemsOf(world), /may still be running.*host1 is down/);
+  world.silent.clear();
+  await world.run(2000);
+  assert.deepEqual([world.services.status()[0]?.isSettled, problemsOf(world)], [true, ""]);
 });
