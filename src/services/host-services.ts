@@ -322,6 +322,7 @@ export class HostServices implements ServiceOperations {
           Message: update.message,
           Changed: timeText(update.changed),
           Version: update.since,
+          ...(service.previous === undefined && { IsRollback: true as const }),
           ...compact({ FailedVersion: update.failure?.version }),
         },
       }),

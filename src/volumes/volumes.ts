@@ -150,7 +150,7 @@ export class Volumes implements VolumeOperations {
     if (known !== undefined && !isPlain(request) && !deepEqual(known.Options, request.Options))
       throw new WeftError(
         "VOLUME_EXISTS",
-        `volume ${request.Name} exists with other options: choose another name, or run weft volume rm ${request.Name}`,
+        `volume ${request.Name} exists with other options: choose another name, or delete it and its data with weft volume rm ${request.Name}`,
       );
     const volume = known ?? { ...request, created: clock.now() };
     if (known === undefined)

@@ -49,7 +49,8 @@ test("a service goes to its existing volume, and each notice is printed once", a
   assert.match(Warnings.join("\n"), /^.*existing volume data on host3\n.*will not fail over.*$/);
   assert.deepEqual([scene.counts(), await list()], [[0, 0, 1], ["host3 present db.1"]]);
   assert.deepEqual((await services.service("db")).BoundNodes, { [scene.idOf(3)]: ["data"] });
-  assert.deepEqual((await update({ ForceUpdate: 1 })).Warnings, []);
+  for (const change of [{ ForceUpdate: 1 }, { Replicas: 0 }, { Replicas: 1 }])
+    assert.deepEqual((await update(change)).Warnings, []);
   assert.match(
     (await update({ Replicas: 2 })).Warnings.join("\n"),
     /^volume data of service db spans nodes.*$/,

@@ -152,6 +152,10 @@ const UpdateStatus = z
       .number()
       .int()
       .meta({ description: "The service version that started this update or rollback." }),
+    IsRollback: z
+      .literal(true)
+      .optional()
+      .meta({ description: "Set for a rollback, which cannot be undone." }),
     FailedVersion: z
       .number()
       .int()

@@ -103,10 +103,14 @@ function outcomeOf(service: Service, version: number): Outcome {
     Spec: { Name },
   } = service;
   const failed = (reason: string, task?: string): Outcome => {
-    const undo = update?.State === "paused" ? `, or undo the update with weft service rollback ${Name}` : "";
+    const undo =
+      update?.State === "paused" && !update.IsRollback
+        ? `, or undo the update with weft service rollback ${Name}`
+        : "";
+    const pending = update?.State === "updating" ? " The update continues in the background." : "";
     return {
       state: "failed",
-      message: `service ${Name}: ${reason}. See weft service ps ${Name}${undo}`,
+      message: `service ${Name}: ${reason}.${pending} See weft service ps ${Name}${undo}`,
       task,
     };
   };

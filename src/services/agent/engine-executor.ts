@@ -246,6 +246,6 @@ async function createVolume(api: EngineApi, { Name, ...Volume }: VolumeCreate): 
   if (Object.keys(Volume.Options).length > 0 && !deepEqual({ type, device, o }, Volume.Options))
     throw new WeftError(
       "VOLUME_EXISTS",
-      `volume ${Name} exists with other options: choose another name, or run ${api.name.toLowerCase()} volume rm ${Name} on the node`,
+      `volume ${Name} exists with other options: choose another name, or delete it and its data with ${api.name.toLowerCase()} volume rm ${Name} on the node`,
     );
 }

@@ -31,7 +31,7 @@ export async function prepareMounts(
   if (missing !== undefined)
     throw new WeftError(
       "VOLUME_NOT_FOUND",
-      `volume ${missing} has disappeared from node ${hostname}. Restore it, or start over with an empty volume: weft volume release --node ${hostname} ${missing}`,
+      `volume ${missing} has disappeared from node ${hostname}, or belongs to another engine there (see weft volume ls --all-nodes). Restore it, or start over with an empty volume: weft volume release --node ${hostname} ${missing}`,
     );
 
   const kindOf = async (mount: Mount): Promise<StorageKind> => {

@@ -82,7 +82,8 @@ export function refuseRenamedWriter(
 export function volumeNotices(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Mode, Constraints } = service.spec;
   if (Mode === "global" || localVolumes(service, 1).length === 0) return [];
-  const locations = statefulSlots(service).flatMap((slot) => locateVolumes(reader, service, slot));
+  const slots = new Set([1, ...statefulSlots(service)]); // scaling to zero and back changes no notice
+  const locations = [...slots].flatMap((slot) => locateVolumes(reader, service, slot));
   const notices = locations
     .filter(({ evidence }) => evidence !== "bound" && evidence !== "shared")
     .map(

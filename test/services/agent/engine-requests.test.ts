@@ -164,7 +164,7 @@ test("a volume that the engine has with other options is refused before the cont
   const volume = { Name: "data", Options, Labels: {} };
   for (const [found, expected] of [
     [{ ...Options, SIZE: "0" }, /^started$/],
-    [null, /other options: choose another name, or run podman volume rm data/],
+    [null, /other options: choose another name, or delete it and its data with podman volume rm data/],
   ] as const) {
     const { executor } = await podmanWith(t, {
       "POST /volumes/create": { Options: found },
