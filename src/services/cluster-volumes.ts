@@ -6,7 +6,7 @@ import { type Id, WeftError } from "../core/index.ts";
 import type { StoreReader } from "../store/index.ts";
 import { checkVolume, volumeFilter } from "../volumes/index.ts";
 import { Services } from "./manager/services.ts";
-import { checkVolumePlacement } from "./manager/volume-checks.ts";
+import { checkVolumePlacement, refuseUncheckedNodes } from "./manager/volume-checks.ts";
 import { type NodeVolume, volumesQuestion } from "./protocol.ts";
 import { hasEnded, mayReturn, type ServiceRecord, taskKey, taskTable } from "./records.ts";
 import {
@@ -56,9 +56,11 @@ async function survey(
       if (failure !== undefined) return [known ?? { node, content: "unknown" }];
       const volume = items.find((item) => item.Name === name && isUsable(item));
       if (volume === undefined) return [];
-      if (known?.content === "released") return [known];
+      const created = volume.Created;
+      if (known?.content === "released" && (known.created ?? created) === created)
+        return [{ ...known, created }];
       if (volume.Kind === "network") return [{ node, content: "network" }];
-      return [{ node, content: volume.IsEmpty ? "empty" : "data" }];
+      return [{ node, content: volume.IsEmpty ? "empty" : "data", created }];
     });
   return new Map(names.map((name) => [name, claimsFor(name)]));
 }
@@ -158,6 +160,8 @@ export async function releaseVolume(
             );
         }
       // A service with several volumes is released one volume at a time, so only an unclear choice of copy is an error here.
+      if (copies.length === 0)
+        for (const service of affected) refuseUncheckedNodes(transaction, service, name);
       if (copies.length > 1) for (const service of affected) checkVolumePlacement(transaction, service);
     },
     { afterWatchers: true },

@@ -98,6 +98,8 @@ const NodeVolume = z.object({
   RunsImages: z.boolean(),
   Kind: StorageKind,
   IsEmpty: z.boolean(),
+  /** When its directory was created, in ms since 1970, if known. */
+  Created: z.number().optional(),
   UsedBy: z.array(Message),
 });
 export type NodeVolume = z.infer<typeof NodeVolume>;

@@ -45,6 +45,8 @@ const Claim = recordOf({
   node: IdText,
   /** `released`: the operator has left this copy behind, so it is out of date. `unknown`: the node did not respond. */
   content: z.enum(["data", "empty", "network", "released", "unknown"]),
+  /** Tells a released copy from one that was created in its place. */
+  created: z.number().optional(),
 });
 export type Claim = z.infer<typeof Claim>;
 

@@ -1,4 +1,7 @@
 import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { HostServices } from "../../src/services/index.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
@@ -22,14 +25,14 @@ async function threeHosts() {
     scene,
     services,
     run,
-    addVolume: (number: number, Options = {}) =>
+    addVolume: (number: number, Options = {}, Mountpoint = "") =>
       scene.host(number).containers.volumes.set("data", {
         Name: "data",
         Labels: {},
         Options,
         Engine: "weft",
         Driver: "local",
-        Mountpoint: "",
+        Mountpoint,
       }),
     update: async (fields: object) => {
       const { Spec, Version } = await services.service("db");
@@ -128,4 +131,32 @@ test("a released copy is not used again unless a constraint asks for it", async 
   assert.deepEqual(await releaseAndRestart(), [0, 0, 1]);
   assert.deepEqual(await releaseAndRestart(), [0, 1, 0]);
   assert.deepEqual(await releaseAndRestart({ Constraints: ["node.hostname==host1"] }), [1, 0, 0]);
+});
+
+test("data can move back into a new volume on a node that it was released from", async (t) => {
+  const { scene, services, run, addVolume, update } = await threeHosts();
+  const copyTo = (number: number) => {
+    const directory = mkdtempSync(join(tmpdir(), "weft-volume-"));
+    t.after(() => rmSync(directory, { recursive: true }));
+    mkdirSync(join(directory, "rows"));
+    addVolume(number, {}, directory);
+  };
+  copyTo(1);
+  await run(services.createService(specWith("db", [volume()])));
+  for (const number of [2, 1]) {
+    await update({ Replicas: 0 });
+    copyTo(number);
+    await run(services.releaseVolume("data", undefined));
+    await update({ Replicas: 1 });
+    assert.equal(scene.counts().indexOf(1) + 1, number);
+  }
+});
+
+test("a release fails while a node that may have the new copy does not respond", async () => {
+  const { scene, services, run, update, list } = await threeHosts();
+  await run(services.createService(specWith("db", [volume()])));
+  await update({ Replicas: 0 });
+  await scene.host(3).stop();
+  await assert.rejects(run(services.releaseVolume("data", undefined)), /cannot check whether node host3/);
+  assert.deepEqual(await list(), ["host1 present db.1"]);
 });

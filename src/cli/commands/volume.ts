@@ -133,12 +133,12 @@ function releaseCommand(command: Command, context: CliContext): void {
         const { Node, Copies, ReleasedCopies } = await context.client.releaseVolume(name, { node });
         const outcome =
           Copies.length === 0
-            ? "Tasks will start with an empty volume"
+            ? "Tasks will start with an empty volume on a node that has no copy"
             : `Tasks will use the copy on ${Copies.join(", ")}`;
         await context.print(`Released volume ${name} from ${Node}. ${outcome}.\n`);
         if (ReleasedCopies.length > 0)
           await context.print(
-            `Old data remains on ${ReleasedCopies.join(", ")}. It is used only if a service has no other node.\n`,
+            `Old data remains on ${ReleasedCopies.join(", ")}. Tasks reuse it if their constraints allow no other node, so remove it when you no longer need it.\n`,
           );
       }),
     );

@@ -1,6 +1,6 @@
 // The node's side of persistent data: what a task's mounts really are, and which volumes the node has.
 
-import { opendirSync } from "node:fs";
+import { opendirSync, statSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { Mount } from "../../api/index.ts";
@@ -92,20 +92,28 @@ export async function nodeVolumes(
       const { Name, Labels, Engine } = volume;
       if (names?.includes(Name) === false) continue;
       const UsedBy = names === undefined ? [...(await executor.usersOf(Name))] : [];
-      const [Kind, IsEmpty] = [kindOfVolume(volume), isEmpty(volume)];
-      found.push({ Name, Labels, Engine, RunsImages: executor === executors[0], Kind, IsEmpty, UsedBy });
+      const RunsImages = executor === executors[0];
+      found.push({
+        Name,
+        Labels,
+        Engine,
+        RunsImages,
+        Kind: kindOfVolume(volume),
+        UsedBy,
+        ...contentOf(volume),
+      });
     }
   return found;
 }
 
-function isEmpty({ Driver, Options, Mountpoint }: StoredVolume): boolean {
-  if (Driver !== "local" || Options.device !== undefined) return false; // it may not be mounted now
+function contentOf({ Driver, Options, Mountpoint }: StoredVolume): Pick<NodeVolume, "IsEmpty" | "Created"> {
+  if (Driver !== "local" || Options.device !== undefined) return { IsEmpty: false }; // it may not be mounted now
   try {
     const directory = opendirSync(Mountpoint);
     const first = directory.readSync();
     directory.closeSync();
-    return first === null;
+    return { IsEmpty: first === null, Created: statSync(Mountpoint).birthtimeMs };
   } catch {
-    return false; // when in doubt, it has data
+    return { IsEmpty: false }; // when in doubt, it has data
   }
 }

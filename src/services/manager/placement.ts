@@ -109,8 +109,8 @@ interface Candidate {
 class Ranking {
   readonly #version: number;
   readonly #demand: Demand & { readonly spread: ServiceSpread };
-  /** The only node that is allowed, if there is exactly one. */
-  readonly #only: NodeRecord | undefined;
+  /** A node that the task is limited to, but that is paused or drained. */
+  readonly #inactive: NodeRecord | undefined;
   /** The nodes that take tasks, and fulfil the constraints. */
   readonly #fitting: readonly KnownNode[];
   /** A node's rank only gets worse during a decision. So an entry may be too good, and it is corrected when it comes first. */
@@ -126,7 +126,9 @@ class Ranking {
   ) {
     this.#version = task.spec.version;
     this.#demand = demand;
-    this.#only = allowed?.length === 1 ? board.node(allowed[0]) : undefined;
+    this.#inactive = allowed
+      ?.flatMap((id) => board.node(id) ?? [])
+      .find(({ availability }) => availability !== "active");
     const { all } = board.index.nodes;
     const nodes = allowed?.flatMap((id) => all.get(id) ?? []) ?? [...all.values()];
     this.#fitting = nodes.filter(({ node }) => takesTasks(demand.service, node));
@@ -161,9 +163,10 @@ class Ranking {
   }
 
   #explain(): string {
-    const only = this.#only;
-    if (only !== undefined && only.availability !== "active")
-      return `node ${only.hostname} is set to ${only.availability}. Run weft node update --availability active ${only.hostname}`;
+    if (this.#inactive !== undefined && this.#fitting.length === 0) {
+      const { hostname, availability } = this.#inactive;
+      return `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`;
+    }
     const [first] = this.#fitting.toSorted((a, b) => a.node.number - b.node.number);
     if (first === undefined) return "no node that takes tasks fulfils its constraints";
     const lacks = new Set(this.#fitting.filter(isReady).map(({ node }) => lackOf(node, this.#demand)));

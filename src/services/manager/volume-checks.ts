@@ -25,13 +25,9 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
     const locations = locateVolumes(reader, service, slot);
     const required = locations.filter(isRequired);
     for (const { name, isWritable } of localVolumes(service, slot)) {
-      const silent = claimants(reader, name, "unknown").find((node) => mayRunOn(service, node));
       const isFound =
         bindingTable.find(reader, "volume", name).length > 0 || required.some((one) => one.name === name);
-      if (isWritable && silent !== undefined && !isFound)
-        throw conflict(
-          `cannot check whether node ${silent.hostname} already has data in volume ${name}. Retry when the node and its engine respond, or skip it with weft node update --availability drain ${silent.hostname}`,
-        );
+      if (isWritable && !isFound) refuseUncheckedNodes(reader, service, name);
     }
     for (const location of locations) {
       const { name, evidence, isWritable, isPerNode } = location;
@@ -57,6 +53,16 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
   }
 }
 
+/** Throws VOLUME_CONFLICT if a node that could run a service has not said whether it has a volume. */
+export function refuseUncheckedNodes(reader: StoreReader, service: ServiceRecord, volume: string): void {
+  const silent = claimants(reader, volume, "unknown").find((node) => mayRunOn(service, node));
+  if (silent !== undefined)
+    throw new WeftError(
+      "VOLUME_CONFLICT",
+      `cannot check whether node ${silent.hostname} already has data in volume ${volume}. Retry when the node and its engine respond, or skip it with weft node update --availability drain ${silent.hostname}`,
+    );
+}
+
 /**
  * Throws VOLUME_CONFLICT if a new service of a stack looks like a renamed one. `leftovers` are the services that are no longer in the
  * stack's files but keep running, so both would write to the same data.
@@ -66,12 +72,8 @@ export function refuseRenamedWriter(
   leftovers: readonly ServiceRecord[],
 ): void {
   for (const { spec } of leftovers.filter((service) => service.spec.Replicas > 0))
-    for (const { Source, Target } of spec.Sandbox.Command.Mounts.filter(mayPersistWrites))
-      if (
-        Sandbox.Command.Mounts.some(
-          (mount) => !mount.ReadOnly && mount.Source === Source && mount.Target === Target,
-        )
-      )
+    for (const { Source } of spec.Sandbox.Command.Mounts.filter(mayPersistWrites))
+      if (Sandbox.Command.Mounts.some((mount) => !mount.ReadOnly && mount.Source === Source))
         throw new WeftError(
           "VOLUME_CONFLICT",
           `service ${spec.Name} is not in the Compose file, but still writes to ${Source}. If ${Name} replaces it, deploy with --prune. Otherwise, include both services`,
