@@ -185,7 +185,7 @@ clusterTest("an update goes back if a new task fails", async ({ nodes: [one] }) 
   const tasks = await runningTasks(one, "web");
   assert.match(
     await one.refusal("service", "update", "web", "--", "sh", "-c", "exit 3"),
-    /rolled-back: .* exited with code 3/,
+    /rolled back: .* exited with code 3/,
   );
   assert.deepEqual(idsOf(await settled(one, "web")), idsOf(tasks));
   assert.match(await one.ok("service", "ls", "--no-trunc"), /2\/2 .*httpd.* \*:30000->80\/tcp +rolled-back/);
