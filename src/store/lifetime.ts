@@ -17,6 +17,11 @@ export class Lifetime {
     return this.#commits;
   }
 
+  /** Whether {@link close} has been called. Commits may still be in progress. */
+  get isClosed(): boolean {
+    return this.#closed !== undefined;
+  }
+
   /** Throws STORE when the store is closed, and INTERNAL inside a transaction's function. */
   check(): void {
     if (this.#closed !== undefined) throw new WeftError("STORE", `${this.#name} is closed`);

@@ -38,7 +38,7 @@ export interface LmdbStoreOptions {
 export class LmdbStore implements Store {
   readonly #database: LmdbDatabase;
   readonly #lifetime: Lifetime;
-  readonly #watchers = new Watchers();
+  readonly #watchers = new Watchers(() => this.#lifetime.isClosed);
 
   private constructor(database: LmdbDatabase) {
     this.#database = database;

@@ -22,7 +22,7 @@ import { type Commit, Watchers } from "./watchers.ts";
 export class MemoryStore implements Store {
   readonly #lifetime: Lifetime;
   readonly #entries = new SortedEntries();
-  readonly #watchers = new Watchers();
+  readonly #watchers = new Watchers(() => this.#lifetime.isClosed);
   #revision = 0;
 
   /** `name` is the store's name in error messages. */

@@ -1,4 +1,4 @@
-import { Events, type Unsubscribe } from "../core/index.ts";
+import { Events, isWeftError, type Unsubscribe } from "../core/index.ts";
 import { checkPrefix } from "./key.ts";
 import type { Writes } from "./overlay.ts";
 import type { StoreChange, StoreWrite } from "./store.ts";
@@ -15,12 +15,23 @@ export class Watchers {
   /** Commits that are not known to be durable yet, in the order of their revisions. */
   #pending: Commit[] = [];
 
+  readonly #isClosed: () => boolean;
+
+  constructor(isClosed: () => boolean) {
+    this.#isClosed = isClosed;
+  }
+
   /** Calls `listener` for each commit that changes keys beginning with `prefix`, and passes only these changes. */
   watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
     checkPrefix(prefix);
     return this.#events.subscribe((commit) => {
       const change = changeBelow(prefix, commit);
-      if (change.writes.length > 0) listener(change);
+      try {
+        if (change.writes.length > 0) listener(change);
+      } catch (error) {
+        // Commits can complete while the store is closing. A listener that then reads it must not crash the process.
+        if (!(this.#isClosed() && isWeftError(error, "STORE"))) throw error;
+      }
     });
   }
 

@@ -94,6 +94,12 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
       assert.deepEqual(revisions, [2]);
     });
 
+    test("a watcher that reads a closing store causes no uncaught error", async (t) => {
+      const store = await make(t);
+      store.watch("", () => store.get("a"));
+      await Promise.all([store.transact((tx) => tx.put("a", 1)), store.close()]);
+    });
+
     test("a watcher may start a transaction", async (t) => {
       const store = await make(t);
       let answer: Promise<unknown> | undefined;
