@@ -19,12 +19,13 @@ for (const [index, { program, version, add }] of [
     async ({ lab, nodes }) => {
       const [manager] = nodes;
       const node = nodes[index];
+      const volume = `data-${node.name}`; // bindings outlive the previous test's node
       const engine = (line: string) => shell(lab, node, `${program} ${line}`);
       const weft = (line: string, input = "") =>
         lab.run("exec", node.name, "sh", "-c", `echo ${input} | weft ${line}`);
       await manager.ok("network", "create", "-d", "overlay", "app");
       await add(lab, node);
-      const service = `service create --name db --network app --mount type=volume,source=data,target=/data --constraint node.hostname==${node.name} box sh -c`;
+      const service = `service create --name db --network app --mount type=volume,source=${volume},target=/data --constraint node.hostname==${node.name} box sh -c`;
       await manager.ok(
         ...service.split(" "),
         "trap 'echo clean > /data/state; exit' TERM; sleep 1000 & wait",
@@ -51,7 +52,7 @@ for (const [index, { program, version, add }] of [
       assert.equal(await engine("ps -aq --filter label=weft.task"), "");
       assert.doesNotMatch(await engine("network ls"), /weft|gwbridge/);
       assert.equal(await engine("ps --format '{{.Names}}'"), "mine");
-      assert.equal(await engine("run --rm --network none -v data:/data box cat /data/state"), "clean");
+      assert.equal(await engine(`run --rm --network none -v ${volume}:/data box cat /data/state`), "clean");
       await engine("restart -t 0 mine stopped");
       await engine("kill mine");
     },
