@@ -39,6 +39,8 @@ export interface TaskAgentInit {
   readonly addressesOf: TaskContext["addressesOf"];
   readonly onRun?: TaskContext["onRun"];
   readonly listenersIn?: TaskContext["listenersIn"];
+  /** Default: looks in /proc. */
+  readonly processExists?: (pid: number) => boolean;
   readonly clock: Clock;
   readonly jobs: Jobs;
 }
@@ -149,7 +151,7 @@ export class TaskAgent {
         this.#init.onRun?.(task, running);
       },
     };
-    const { clock, node } = this.#init;
+    const { clock, node, processExists = (id) => existsSync(`/proc/${id}`) } = this.#init;
     const job = this.#jobs.add(`task ${ownTask(node.records, Task)?.name ?? Task}`);
     let failures = 0;
     const recover = () => {
@@ -164,7 +166,7 @@ export class TaskAgent {
       } catch (error) {
         failures = isManagerAway(error) ? 0 : failures + 1;
         // Containers can outlive their engine's API, so only a process that is gone proves that the task has stopped.
-        const hasExited = pid !== undefined && !existsSync(`/proc/${pid}`);
+        const hasExited = pid !== undefined && !processExists(pid);
         if (hasExited && context.hostShutdown.aborted) report({ State: "shutdown", Message: "" });
         if (failures >= mostFailures)
           report({ State: "failed", Message: messageOf(error), IsUnconfirmed: !hasExited || undefined });

@@ -238,6 +238,7 @@ export class MemoryHost {
       executors,
       addressesOf: (selector) => controller.selectedAddresses(selector),
       secretFiles: noSecretFiles,
+      processExists: () => true, // simulated containers are not in /proc, so only the executor can confirm their exit
       clock: life.clock,
       jobs,
     });
