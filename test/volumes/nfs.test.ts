@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { withDaemon } from "../e2e/daemon/test-daemon.ts";
+import { type TestDaemon, withDaemon } from "../e2e/daemon/test-daemon.ts";
 import { needsKernel } from "../needs-kernel.ts";
 
 needsKernel("NFS");
@@ -22,18 +22,47 @@ echo "client $0/export 2147483647 9218 65534 65534 0" > /proc/net/rpc/nfsd.expor
 printf '%s\\n' "client 1 \\\\x00000000 2147483647 $0/export" > /proc/net/rpc/nfsd.fh/channel`;
 const stopServer = 'echo 0 > "$0/nfsd/threads"; umount -l "$0/nfsd" "$0/export"';
 
-test("a volume on an NFS server that is known by its name keeps a container's files there", () =>
-  withDaemon(async (daemon) => {
+/** Runs `work` with a daemon that has the NFS volume `shared`, and a function that reads a file on the server. */
+function withNfsVolume(
+  work: (daemon: TestDaemon, read: (file: string) => string) => Promise<void>,
+): Promise<void> {
+  return withDaemon(async (daemon) => {
     const { folder, netns } = daemon;
     for (const name of ["export", "nfsd"]) mkdirSync(join(folder, name));
     netns.exec("sh", "-ec", startServer, folder);
     try {
       const options = ["type=nfs", "o=addr=localhost,nfsvers=4,soft", "device=:/"];
       await daemon.ok("volume", "create", ...options.flatMap((option) => ["-o", option]), "shared");
-      await daemon.ok(..."run --rm -v shared:/data --rootfs / sh -c".split(" "), "echo hello > /data/file");
-      await daemon.ok("volume", "rm", "shared");
-      assert.equal(readFileSync(join(folder, "export/file"), "utf8"), "hello\n");
+      await work(daemon, (file) => readFileSync(join(folder, "export", file), "utf8"));
     } finally {
       netns.exec("sh", "-c", stopServer, folder);
     }
+  });
+}
+
+test("stores a container's files on an NFS server that is given by name", () =>
+  withNfsVolume(async (daemon, read) => {
+    await daemon.ok(..."run --rm -v shared:/data --rootfs / sh -c".split(" "), "echo hello > /data/file");
+    await daemon.ok("volume", "rm", "shared");
+    assert.equal(read("file"), "hello\n");
+  }));
+
+test("a service on NFS has one writer at a time and is not bound to its node", () =>
+  withNfsVolume(async (daemon, read) => {
+    daemon.netns.exec(
+      "sh",
+      "-ec",
+      "ip link add eth0 up type veth peer eth1; ip link set eth1 up; ip address add 192.0.2.1/24 dev eth0",
+    );
+    await daemon.ok("cluster", "init", "--advertise-addr", "192.0.2.1");
+    const writer =
+      "trap 'sleep 2; echo stop >> /data/log; exit' TERM; echo start >> /data/log; sleep 900 & wait";
+    await daemon.ok(
+      ..."service create --name db --mount source=shared,target=/data --rootfs / sh -c".split(" "),
+      writer,
+    );
+    await daemon.ok("service", "update", "--force", "db");
+    assert.deepEqual((await daemon.client.service("db")).BoundNodes, {});
+    await daemon.ok("service", "scale", "db=0");
+    assert.equal(read("log"), "start\nstop\nstart\nstop\n");
   }));

@@ -1,0 +1,54 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { volumeNotices } from "../../../src/services/manager/volume-checks.ts";
+import type { Claim } from "../../../src/services/storage.ts";
+import { worldOf } from "./service-world.ts";
+import { nfs, nodeAt, specWith, volume } from "./stateful-world.ts";
+
+const on = (number: number) => ({ Constraints: [`node.hostname==host${number}`] });
+const db = (fields = {}, mount: object = volume()) => specWith("db", [mount], fields);
+const noFailover = /will not fail over/;
+const olderCopy = /starts with an empty volume data unless it is confined to host2/;
+
+/** The services, what host2 has under the volume's name, and every notice about `db`. */
+const cases: Readonly<
+  Record<string, readonly [ReturnType<typeof specWith>[], Claim["content"] | undefined, readonly RegExp[]]>
+> = {
+  "a new volume": [[db()], undefined, [noFailover]],
+  "a service that is already pinned": [[db(on(1))], undefined, []],
+  "a global service": [[db({ Mode: "global" })], undefined, []],
+  "a read-only mount": [[db({}, volume("data", { ReadOnly: true }))], undefined, []],
+  "a disposable volume": [
+    [db({}, volume("data", { Volume: { Labels: { "weft.disposable": "true" } } }))],
+    undefined,
+    [],
+  ],
+  "a network volume": [[db({}, nfs)], undefined, []],
+  "existing data": [[db()], "data", [/uses the existing volume data on host2/, noFailover]],
+  "data outside the constraints": [[db(on(1))], "data", [olderCopy]],
+  "a released copy": [[db()], "released", [olderCopy, noFailover]],
+  "several writing replicas": [
+    [db({ Replicas: 2 })],
+    undefined,
+    [noFailover, /replicas on the same node write/],
+  ],
+  "sharers on one node": [[db(on(1)), specWith("backup", [volume()], on(1))], undefined, []],
+  "sharers that are constrained apart": [
+    [db(on(1)), specWith("backup", [volume()], on(2))],
+    undefined,
+    [/each node has a separate copy/],
+  ],
+};
+
+for (const [what, [services, content, expected]] of Object.entries(cases))
+  test(`volume notices for ${what}`, async () => {
+    const world = await worldOf(2);
+    const claims = content === undefined ? [] : [{ node: nodeAt(world, 2).id, content }];
+    await world.services.deploy(
+      { name: "app", networks: [], services, prune: false },
+      new Map([["data", claims]]),
+    );
+    const notices = volumeNotices(world.store, world.services.find("db"));
+    assert.equal(notices.length, expected.length, notices.join("\n"));
+    for (const [at, pattern] of expected.entries()) assert.match(notices[at] ?? "", pattern);
+  });
