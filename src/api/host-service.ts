@@ -70,6 +70,7 @@ import type {
   Version,
   Volume,
   VolumeCreate,
+  VolumeMove,
   VolumeRelease,
   VolumeRemoval,
   WaitResult,
@@ -282,7 +283,7 @@ export interface ServiceOperations {
   /** Lists the volumes of all nodes. The filters are `name`, `label` and `dangling`. */
   clusterVolumes(filters: Filters): Promise<readonly NodeVolumes[]>;
   /** Removes a volume's bindings on one node. Throws VOLUME_NOT_FOUND, VOLUME_IN_USE and VOLUME_CONFLICT. */
-  releaseVolume(name: string, node: string | undefined): Promise<VolumeRelease>;
+  releaseVolume(name: string, move: VolumeMove): Promise<VolumeRelease>;
 }
 
 /** What takes over the connection of a request. */

@@ -1,6 +1,13 @@
 // The operations that ask all nodes for their volumes. storage.ts explains bindings and claims.
 
-import type { ClusterVolume, Filters, NodeVolumes, ServiceSpec, VolumeRelease } from "../api/index.ts";
+import type {
+  ClusterVolume,
+  Filters,
+  NodeVolumes,
+  ServiceSpec,
+  VolumeMove,
+  VolumeRelease,
+} from "../api/index.ts";
 import { type ClusterNode, nodeTable } from "../cluster/index.ts";
 import { type Id, WeftError } from "../core/index.ts";
 import type { StoreReader } from "../store/index.ts";
@@ -111,12 +118,12 @@ export async function listVolumes(
 export async function releaseVolume(
   node: ClusterNode,
   name: string,
-  hostname: string | undefined,
+  move: VolumeMove,
 ): Promise<VolumeRelease> {
   checkVolume({ Name: name, Options: {} });
   const { store } = node.manager;
   const services = Services.of(node.manager);
-  const holder = findHolder(store, name, hostname);
+  const holder = findHolder(store, name, move.node);
   const mounts = (service: ServiceRecord, slot: number) =>
     localVolumes(service, slot, holder).some((volume) => volume.name === name);
   const affected = services
@@ -127,14 +134,12 @@ export async function releaseVolume(
         [1, ...statefulSlots(service)].some((slot) => mounts(service, slot)),
     );
   const found = (await survey(node, new Map([[name, affected[0]?.spec]]))).get(name) ?? [];
-  const claims = found.map(
-    (claim): Claim => (claim.node === holder.id ? { ...claim, content: "released" } : claim),
-  );
+  const claims = claimsAfterRelease(store, name, found, holder.id, move.to);
   const nodesWith = (...contents: Claim["content"][]) =>
     claims
       .filter(({ content }) => contents.includes(content))
       .map((claim) => node.questions.hostnameOf(claim.node));
-  const copies = nodesWith("data", "network");
+  const copies = move.to === undefined ? nodesWith("data", "network") : [move.to];
 
   await store.transact(
     (transaction) => {
@@ -167,6 +172,41 @@ export async function releaseVolume(
     { afterWatchers: true },
   );
   return { Node: holder.hostname, Copies: copies, ReleasedCopies: nodesWith("released") };
+}
+
+/** Marks the copies that a release leaves behind. Throws VOLUME_NOT_FOUND, and VOLUME_CONFLICT if the operator has to choose a copy. */
+function claimsAfterRelease(
+  reader: StoreReader,
+  volume: string,
+  found: readonly Claim[],
+  holder: Id,
+  to: string | undefined,
+): readonly Claim[] {
+  const hostnameOf = ({ node }: Claim) => nodeTable.get(reader, node)?.hostname;
+  const released = (claim: Claim): Claim => ({ ...claim, content: "released" });
+  const others = found.filter(({ node }) => node !== holder);
+  if (to === undefined) {
+    // An earlier copy may be stale, or the operator may have just refreshed it. Either guess could lose data.
+    const earlier = others.filter(({ content }) => content === "released");
+    if (earlier.length > 0 && !others.some(({ content }) => content === "data" || content === "network"))
+      throw new WeftError(
+        "VOLUME_CONFLICT",
+        `volume ${volume} has an earlier copy on ${earlier.map(hostnameOf).join(", ")}. Choose the copy to use with --to NODE, or remove the earlier ones to start with an empty volume`,
+      );
+    return found.map((claim) => (claim.node === holder ? released(claim) : claim));
+  }
+
+  const chosen = others.find((claim) => hostnameOf(claim) === to && claim.content !== "unknown");
+  if (chosen === undefined)
+    throw new WeftError(
+      "VOLUME_NOT_FOUND",
+      `no other node called ${to} reports a volume ${volume}. See weft volume ls --all-nodes`,
+    );
+  const stillBound = bindingTable.find(reader, "volume", volume).filter(({ node }) => node.id !== holder);
+  return found.map((claim) => {
+    if (claim === chosen) return { ...claim, content: claim.content === "network" ? "network" : "data" };
+    return stillBound.some(({ node }) => node.id === claim.node) ? claim : released(claim);
+  });
 }
 
 /** Returns the node that keeps a volume's tasks, by a binding or else by a claim. */

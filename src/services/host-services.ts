@@ -12,6 +12,7 @@ import type {
   StackSpec,
   Task,
   TaskOutput,
+  VolumeMove,
   VolumeRelease,
 } from "../api/index.ts";
 import { filterBy, hasLabel, identityKeys, RegistryAccess, wordKey } from "../api/index.ts";
@@ -195,8 +196,8 @@ export class HostServices implements ServiceOperations {
     return listVolumes(this.#node, filters);
   }
 
-  releaseVolume(name: string, node: string | undefined): Promise<VolumeRelease> {
-    return releaseVolume(this.#node, name, node);
+  releaseVolume(name: string, move: VolumeMove): Promise<VolumeRelease> {
+    return releaseVolume(this.#node, name, move);
   }
 
   /** Adds the logins with which the nodes pull a service's images. The user's own come first. */

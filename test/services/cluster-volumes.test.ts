@@ -58,20 +58,20 @@ test("a service goes to its existing volume, and each notice is printed once", a
     (await update({ Replicas: 2 })).Warnings.join("\n"),
     /^volume data of service db spans nodes.*$/,
   );
-  await assert.rejects(services.releaseVolume("data", undefined), /bound to host1, host3/);
+  await assert.rejects(services.releaseVolume("data", {}), /bound to host1, host3/);
 });
 
 test("a volume that has disappeared is recreated only after its release", async () => {
   const { scene, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
-  await assert.rejects(run(services.releaseVolume("data", undefined)), { code: "VOLUME_IN_USE" });
-  await assert.rejects(services.releaseVolume("data", "host2"), { code: "VOLUME_NOT_FOUND" });
+  await assert.rejects(run(services.releaseVolume("data", {})), { code: "VOLUME_IN_USE" });
+  await assert.rejects(services.releaseVolume("data", { node: "host2" }), { code: "VOLUME_NOT_FOUND" });
   await update({ Replicas: 0 });
   scene.host(1).containers.volumes.clear();
   await update({ Replicas: 1 });
   assert.match((await services.service("db")).Problems.join(), /volume data has disappeared from node host1/);
   assert.deepEqual([scene.counts(), await list()], [[0, 0, 0], ["host1 missing db.1"]]);
-  await run(services.releaseVolume("data", "host1"));
+  await run(services.releaseVolume("data", { node: "host1" }));
   assert.match((await list()).join(), /^host\d present db.1$/);
 });
 
@@ -94,7 +94,7 @@ test("after a node is lost, a release sends the task to the restored copy", asyn
       ["host3 present ", "host2 unknown db.1"],
     ],
   );
-  assert.deepEqual(await run(services.releaseVolume("data", undefined)), {
+  assert.deepEqual(await run(services.releaseVolume("data", {})), {
     Node: "host2",
     Copies: ["host3"],
     ReleasedCopies: [],
@@ -118,19 +118,28 @@ test("an external network volume binds nothing, and its writer moves on shutdown
   assert.deepEqual(scene.counts(), [0, 0, 1]);
 });
 
-test("a released copy is not used again unless a constraint asks for it", async () => {
+test("only the operator chooses between copies, or returns to a released one", async () => {
   const { scene, services, run, addVolume, update } = await threeHosts();
-  const releaseAndRestart = async (fields = {}) => {
+  const release = (to?: string) => run(services.releaseVolume("data", { to }));
+  const restart = async () => {
+    await update({ Replicas: 1 });
+    const counts = scene.counts();
     await update({ Replicas: 0 });
-    await run(services.releaseVolume("data", undefined));
-    await update({ Replicas: 1, ...fields });
-    return scene.counts();
+    return counts;
   };
   await run(services.createService(specWith("db", [volume()])));
-  addVolume(3);
-  assert.deepEqual(await releaseAndRestart(), [0, 0, 1]);
-  assert.deepEqual(await releaseAndRestart(), [0, 1, 0]);
-  assert.deepEqual(await releaseAndRestart({ Constraints: ["node.hostname==host1"] }), [1, 0, 0]);
+  await update({ Replicas: 0 });
+  for (const to of ["host1", "host2", "typo"])
+    await assert.rejects(release(to), { code: "VOLUME_NOT_FOUND" });
+  for (const number of [2, 3]) addVolume(number);
+  await release("host3");
+  assert.deepEqual(await restart(), [0, 0, 1]);
+
+  await assert.rejects(release(), /earlier copy on host[12], host[12].*--to NODE/);
+  await scene.host(2).stop();
+  await assert.rejects(release(), /earlier copy on host[12], host[12]/);
+  assert.deepEqual((await release("host1")).Copies, ["host1"]);
+  assert.deepEqual(await restart(), [1, 0, 0]);
 });
 
 test("data can move back into a new volume on a node that it was released from", async (t) => {
@@ -146,7 +155,7 @@ test("data can move back into a new volume on a node that it was released from",
   for (const number of [2, 1]) {
     await update({ Replicas: 0 });
     copyTo(number);
-    await run(services.releaseVolume("data", undefined));
+    await run(services.releaseVolume("data", {}));
     await update({ Replicas: 1 });
     assert.equal(scene.counts().indexOf(1) + 1, number);
   }
@@ -157,6 +166,6 @@ test("a release fails while a node that may have the new copy does not respond",
   await run(services.createService(specWith("db", [volume()])));
   await update({ Replicas: 0 });
   await scene.host(3).stop();
-  await assert.rejects(run(services.releaseVolume("data", undefined)), /cannot check whether node host3/);
+  await assert.rejects(run(services.releaseVolume("data", {})), /cannot check whether node host3/);
   assert.deepEqual(await list(), ["host1 present db.1"]);
 });

@@ -291,6 +291,8 @@ export class WeftClient extends BaseClient {
     query?: {
       /** Required if the volume is bound on several nodes. */
       readonly node?: string | undefined;
+      /** The hostname of the node whose copy the tasks use from now on. */
+      readonly to?: string | undefined;
     },
   ): Promise<api.VolumeRelease> =>
     this.json("POST", "/v1/cluster/volumes/{volume}/release", { reference: volume, query });

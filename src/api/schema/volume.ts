@@ -44,6 +44,16 @@ export const ClusterVolume = z
   .meta({ id: "ClusterVolume" });
 export type ClusterVolume = z.infer<typeof ClusterVolume>;
 
+/** The nodes that a volume's tasks leave and move to. */
+export const VolumeMove = z.strictObject({
+  node: z.string().optional().meta({ description: "Required if the volume is bound on several nodes." }),
+  to: z
+    .string()
+    .optional()
+    .meta({ description: "The hostname of the node whose copy the tasks use from now on." }),
+});
+export type VolumeMove = z.infer<typeof VolumeMove>;
+
 /** The result of releasing a volume's binding. */
 export const VolumeRelease = z
   .strictObject({

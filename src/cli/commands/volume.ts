@@ -1,5 +1,5 @@
 import { type Command, Option } from "commander";
-import type { ClusterVolume, Filters, Volume } from "../../api/index.ts";
+import type { ClusterVolume, Filters, Volume, VolumeMove } from "../../api/index.ts";
 import { shortTaskName } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
@@ -128,9 +128,10 @@ function releaseCommand(command: Command, context: CliContext): void {
     .description("Let services leave the node that has their volume; no data is moved or deleted")
     .argument("<volume...>", "Names")
     .option("--node <node>", "Node to release, if the volume is bound to several")
-    .action((names: readonly string[], { node }: { readonly node?: string }) =>
+    .option("--to <node>", "Node whose copy the tasks should use, if there is a choice")
+    .action((names: readonly string[], { node, to }: VolumeMove) =>
       context.forEach(names, async (name) => {
-        const { Node, Copies, ReleasedCopies } = await context.client.releaseVolume(name, { node });
+        const { Node, Copies, ReleasedCopies } = await context.client.releaseVolume(name, { node, to });
         const outcome =
           Copies.length === 0
             ? "Tasks will start with an empty volume on a node that has no copy"
@@ -138,7 +139,7 @@ function releaseCommand(command: Command, context: CliContext): void {
         await context.print(`Released volume ${name} from ${Node}. ${outcome}.\n`);
         if (ReleasedCopies.length > 0)
           await context.print(
-            `Old data remains on ${ReleasedCopies.join(", ")}. Tasks reuse it if their constraints allow no other node, so remove it when you no longer need it.\n`,
+            `Old data remains on ${ReleasedCopies.join(", ")}. Tasks reuse it if no other node can run them, so remove it when you no longer need it.\n`,
           );
       }),
     );

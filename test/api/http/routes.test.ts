@@ -574,7 +574,7 @@ const cases: readonly Case[] = [
   {
     operation: "releaseVolume",
     ask: (client) => client.releaseVolume("data", { node: "node2" }),
-    call: ["releaseVolume", "data", "node2"],
+    call: ["releaseVolume", "data", { node: "node2" }],
     answer: VolumeRelease,
   },
   {

@@ -1,5 +1,12 @@
 import { z } from "zod";
-import { NodeVolumes, Volume, VolumeCreate, VolumeRelease, VolumeRemoval } from "../../schema/index.ts";
+import {
+  NodeVolumes,
+  Volume,
+  VolumeCreate,
+  VolumeMove,
+  VolumeRelease,
+  VolumeRemoval,
+} from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, route } from "../route.ts";
 
 /** Routes for named volumes. */
@@ -61,10 +68,8 @@ export const volumeRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/volumes/{volume}/release",
     operation: "releaseVolume",
     summary: "Lets the tasks that are bound to a volume run on other nodes. Moves and deletes no data.",
-    query: z.strictObject({
-      node: z.string().optional().meta({ description: "Required if the volume is bound on several nodes." }),
-    }),
+    query: VolumeMove,
     answer: { kind: "json", status: 200, schema: VolumeRelease },
-    run: ({ services }, { reference, query }) => services.releaseVolume(reference, query.node),
+    run: ({ services }, { reference, query }) => services.releaseVolume(reference, query),
   }),
 ];
