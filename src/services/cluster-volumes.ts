@@ -143,9 +143,19 @@ export async function releaseVolume(
 
   await store.transact(
     (transaction) => {
-      for (const { service, slot, node } of bindingTable.find(transaction, "volume", name))
-        if (node.id === holder.id) bindingTable.delete(transaction, bindingKey(service, slot, name));
       putClaims(transaction, new Map([[name, claims]]));
+      // With an explicit choice the bindings move, so that no constraint can send a task to another copy.
+      const target = claimants(transaction, name, "data").find(({ hostname }) => hostname === move.to);
+      for (const binding of bindingTable.find(transaction, "volume", name)) {
+        if (binding.node.id !== holder.id) continue;
+        const key = bindingKey(binding.service, binding.slot, name);
+        if (target === undefined) bindingTable.delete(transaction, key);
+        else
+          bindingTable.put(transaction, key, {
+            ...binding,
+            node: { id: target.id, hostname: target.hostname },
+          });
+      }
       for (const service of affected)
         for (const task of services.index.tasksOf(service.id).filter(({ slot }) => mounts(service, slot))) {
           const { spec } = task;
@@ -191,7 +201,7 @@ function claimsAfterRelease(
     if (earlier.length > 0 && !others.some(({ content }) => content === "data" || content === "network"))
       throw new WeftError(
         "VOLUME_CONFLICT",
-        `volume ${volume} has an earlier copy on ${earlier.map(hostnameOf).join(", ")}. Choose the copy to use with --to NODE, or remove the earlier ones to start with an empty volume`,
+        `volume ${volume} has an earlier copy on ${earlier.map(hostnameOf).join(", ")}. Choose the copy to use with --to NODE. To start empty, first run weft volume create ${volume} on a node that has no copy`,
       );
     return found.map((claim) => (claim.node === holder ? released(claim) : claim));
   }
@@ -200,12 +210,16 @@ function claimsAfterRelease(
   if (chosen === undefined)
     throw new WeftError(
       "VOLUME_NOT_FOUND",
-      `no other node called ${to} reports a volume ${volume}. See weft volume ls --all-nodes`,
+      nodeTable.get(reader, holder)?.hostname === to
+        ? `volume ${volume} is already bound to ${to}`
+        : `node ${to} does not report a volume ${volume}. Check weft volume ls --all-nodes, or run weft volume create ${volume} there to start empty`,
     );
   const stillBound = bindingTable.find(reader, "volume", volume).filter(({ node }) => node.id !== holder);
   return found.map((claim) => {
     if (claim === chosen) return { ...claim, content: claim.content === "network" ? "network" : "data" };
-    return stillBound.some(({ node }) => node.id === claim.node) ? claim : released(claim);
+    return claim.content === "unknown" || stillBound.some(({ node }) => node.id === claim.node)
+      ? claim
+      : released(claim);
   });
 }
 

@@ -132,7 +132,11 @@ test("only the operator chooses between copies, or returns to a released one", a
   for (const to of ["host1", "host2", "typo"])
     await assert.rejects(release(to), { code: "VOLUME_NOT_FOUND" });
   for (const number of [2, 3]) addVolume(number);
+  await update({ Constraints: ["node.hostname!=host3"] });
   await release("host3");
+  await assert.rejects(release("host3"), /already bound to host3/);
+  await assert.rejects(update({ Replicas: 1 }), /is on host3, which the constraints of db exclude/);
+  await update({ Constraints: [] });
   assert.deepEqual(await restart(), [0, 0, 1]);
 
   await assert.rejects(release(), /earlier copy on host[12], host[12].*--to NODE/);
