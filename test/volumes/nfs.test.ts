@@ -62,7 +62,12 @@ test("a service on NFS has one writer at a time and is not bound to its node", (
       writer,
     );
     await daemon.ok("service", "update", "--force", "db");
-    assert.deepEqual((await daemon.client.service("db")).BoundNodes, {});
+    const [node] = await daemon.client.clusterVolumes();
+    assert.deepEqual(
+      node?.Items.map(({ BoundTo }) => BoundTo),
+      [[]],
+    );
     await daemon.ok("service", "scale", "db=0");
     assert.equal(read("log"), "start\nstop\nstart\nstop\n");
+    daemon.netns.exec("ip", "link", "delete", "eth0");
   }));
