@@ -44,17 +44,26 @@ export function findUser(text: string, files: UserFiles): FoundUser {
   const [userText = "", groupText = ""] = text.split(":");
   const wanted = userText === "" ? "0" : userText;
   // Fields of passwd(5): name, password, uid, gid, comment, home, shell.
-  const entry = entriesOf(files.passwd).find(([name, , uid]) => name === wanted || uid === wanted);
+  const entry = entriesOf(files.passwd).find(isEntryFor(wanted));
   const uid = idOf(entry?.[2] ?? wanted);
   if (uid === undefined) throw unknown("user", wanted, "passwd");
   const home = entry?.[5] || "/";
   const gid = groupText === "" ? (idOf(entry?.[3] ?? "0") ?? 0) : findGroup(groupText, files);
   const others = groupText === "" && entry?.[0] !== undefined ? groupsOf(entry[0], files) : [];
-  return { uid, gid, groups: [...new Set([gid, ...others])], home };
+  // runc before 1.3 looks up supplementary groups again, by name too, so an entry such as `1000:x:0:` would grant group 0.
+  const misleading = new Set(entriesOf(files.group).flatMap(([name, , id]) => (name === id ? [] : name)));
+  const groups = [...new Set([gid, ...others])].filter((id) => !misleading.has(String(id)));
+  return { uid, gid, groups, home };
+}
+
+/** Digits are always an ID and never a name. Otherwise an image could map `--user 1000` to root (CVE-2016-3697). */
+function isEntryFor(wanted: string): (entry: readonly string[]) => boolean {
+  const id = idOf(wanted);
+  return (entry) => (id === undefined ? entry[0] === wanted : entry[2] === String(id));
 }
 
 function findGroup(wanted: string, { group }: UserFiles): number {
-  const entry = entriesOf(group).find(([name, , gid]) => name === wanted || gid === wanted);
+  const entry = entriesOf(group).find(isEntryFor(wanted));
   const gid = idOf(entry?.[2] ?? wanted);
   if (gid === undefined) throw unknown("group", wanted, "group");
   return gid;

@@ -32,7 +32,7 @@ const found: Readonly<Record<string, FoundUser>> = {
   "0": root,
   root,
   ann,
-  "1001": ann, // the first line with this name or number counts
+  "1001": ann, // digits are never a name
   bob: { uid: 1003, gid: 1003, groups: [1003, 10, 51], home: "/" },
   "4000": nobody,
   "ann:": ann,
