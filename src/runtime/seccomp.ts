@@ -1,5 +1,6 @@
 import os from "node:os";
 import { isWeftError, messageOf, WeftError } from "../core/index.ts";
+import { allowedSyscalls } from "./allowed-syscalls.ts";
 
 /** A system call filter: `linux.seccomp` of the OCI runtime specification. */
 export interface SeccompFilter {
@@ -26,63 +27,38 @@ const architectures: Readonly<Record<string, readonly string[]>> = {
   arm64: ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
 };
 
-/**
- * System calls that can affect the host from within a container. `unless` names the capability that allows a call
- * nevertheless. Docker's manual lists the same calls as blocked (docs.docker.com, "Seccomp security profiles for
- * Docker").
- */
-const refused: readonly { readonly unless?: string; readonly names: readonly string[] }[] = [
-  // Keyrings belong to the user id, so root in a container would reach the keyrings of the host's root.
-  { names: ["add_key", "keyctl", "request_key", "userfaultfd", "kcmp", "lookup_dcookie"] },
-  { names: ["io_uring_setup", "io_uring_enter", "io_uring_register", "nfsservctl", "sysfs", "uselib"] },
-  { names: ["ustat", "vm86", "vm86old", "quotactl", "quotactl_fd"] },
-  { unless: "SYS_ADMIN", names: ["mount", "umount", "umount2", "mount_setattr", "move_mount", "open_tree"] },
-  { unless: "SYS_ADMIN", names: ["fsopen", "fsconfig", "fsmount", "fspick", "pivot_root"] },
-  { unless: "SYS_ADMIN", names: ["setns", "unshare", "fanotify_init", "swapon", "swapoff"] },
-  { unless: "DAC_READ_SEARCH", names: ["open_by_handle_at"] },
-  { unless: "BPF", names: ["bpf"] },
-  { unless: "PERFMON", names: ["perf_event_open"] },
-  { unless: "SYS_MODULE", names: ["init_module", "finit_module", "delete_module"] },
-  { unless: "SYS_BOOT", names: ["reboot", "kexec_load", "kexec_file_load"] },
-  { unless: "SYS_PACCT", names: ["acct"] },
-  { unless: "SYSLOG", names: ["syslog"] },
-  { unless: "SYS_TTY_CONFIG", names: ["vhangup"] },
-  { unless: "SYS_TIME", names: ["settimeofday", "clock_settime", "clock_settime64", "stime"] },
-  { unless: "SYS_TIME", names: ["clock_adjtime", "clock_adjtime64"] },
-  { unless: "SYS_RAWIO", names: ["iopl", "ioperm"] },
-];
+/** CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID and NEWNET of clone(2). */
+const namespaceFlags = 0x7e02_0000;
+/** Address families from AF_ALG on are denied, except AF_XDP. One of them is AF_VSOCK, which leads from a VM to its hypervisor. */
+const AF_ALG = 38;
+const AF_XDP = 44;
+/** PER_LINUX and PER_LINUX32, both also with UNAME26, and the query of personality(2). Other flags weaken exploit mitigations. */
+const personalities = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 
-/** CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID and NEWNET of clone(2). Each flag needs its own rule. */
-const namespaceFlags = [
-  0x20000, 0x2000000, 0x4000000, 0x8000000, 0x10000000, 0x20000000, 0x40000000,
-] as const;
-
-/** Returns the default filter. `capabilities` are the command's, without `CAP_`. */
+/** Returns the default filter, an allowlist. `capabilities` are the container's, without `CAP_`. */
 export function defaultSeccomp(capabilities: readonly string[]): SeccompFilter {
-  const names = refused
-    .filter(({ unless }) => unless === undefined || !capabilities.includes(unless))
-    .flatMap((rule) => rule.names);
-  const refuse = (rule: Pick<SyscallRule, "names" | "args">, errnoRet = EPERM): SyscallRule => ({
-    action: "SCMP_ACT_ERRNO",
-    errnoRet,
-    ...rule,
+  const action = "SCMP_ACT_ALLOW";
+  const allowIf = (name: string, comparison: "EQ" | "LT" | "MASKED_EQ", value: number): SyscallRule => ({
+    names: [name],
+    action,
+    args: [{ index: 0, op: `SCMP_CMP_${comparison}`, value }],
   });
-  const makingNamespaces = capabilities.includes("SYS_ADMIN")
-    ? []
-    : [
-        // A filter cannot read the flags of clone3, which are in memory. After ENOSYS, libraries use clone instead.
-        refuse({ names: ["clone3"] }, ENOSYS),
-        ...namespaceFlags.map((flag) =>
-          refuse({
-            names: ["clone"],
-            args: [{ index: 0, value: flag, valueTwo: flag, op: "SCMP_CMP_MASKED_EQ" }],
-          }),
-        ),
-      ];
+  const withoutNamespaces = [
+    allowIf("clone", "MASKED_EQ", namespaceFlags), // the masked flags must equal 0
+    // A filter cannot read the flags of clone3, which are in memory. After ENOSYS, libraries use clone instead.
+    { names: ["clone3"], action: "SCMP_ACT_ERRNO", errnoRet: ENOSYS },
+  ];
   return {
-    defaultAction: "SCMP_ACT_ALLOW",
+    defaultAction: "SCMP_ACT_ERRNO",
+    defaultErrnoRet: EPERM,
     ...ownArchitectures(),
-    syscalls: [refuse({ names }), ...makingNamespaces],
+    syscalls: [
+      { names: allowedSyscalls(capabilities), action },
+      allowIf("socket", "LT", AF_ALG),
+      allowIf("socket", "EQ", AF_XDP),
+      ...personalities.map((value) => allowIf("personality", "EQ", value)),
+      ...(capabilities.includes("SYS_ADMIN") ? [] : withoutNamespaces),
+    ],
   };
 }
 
@@ -171,7 +147,8 @@ function dockerArch(): string {
   return names[process.arch] ?? process.arch;
 }
 
-function isKernelSince(version: string): boolean {
+/** Whether the running kernel has at least this version, such as `5.12`. */
+export function isKernelSince(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [ownMajor = 0, ownMinor = 0] = os.release().split(".").map(Number.parseFloat);
   return ownMajor > major || (ownMajor === major && ownMinor >= minor);

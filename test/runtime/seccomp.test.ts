@@ -3,58 +3,53 @@ import os from "node:os";
 import { suite, test } from "node:test";
 import { defaultSeccomp, parseSeccomp, type SeccompFilter } from "../../src/runtime/seccomp.ts";
 
-/** Returns the system calls that a filter refuses for all arguments. */
-function refusedBy({ syscalls }: SeccompFilter): readonly string[] {
-  return syscalls.filter(({ args }) => args === undefined).flatMap(({ names }) => names);
+/** Returns the system calls that the default filter allows with any arguments. */
+function allowedWith(...capabilities: readonly string[]): readonly string[] {
+  return defaultSeccomp(capabilities)
+    .syscalls.filter(({ args, action }) => args === undefined && action === "SCMP_ACT_ALLOW")
+    .flatMap(({ names }) => names);
 }
 
 /** For each capability, a system call that is refused without it. */
 const allowedBy: Readonly<Record<string, readonly string[]>> = {
-  SYS_ADMIN: ["mount", "umount2", "open_tree", "fsopen", "pivot_root", "setns", "unshare", "clone3"],
+  SYS_ADMIN: ["mount", "umount2", "open_tree", "fsopen", "clone", "setns", "unshare", "clone3"],
   DAC_READ_SEARCH: ["open_by_handle_at"],
   BPF: ["bpf"],
   PERFMON: ["perf_event_open"],
   SYS_MODULE: ["init_module", "finit_module", "delete_module"],
-  SYS_BOOT: ["reboot", "kexec_load"],
+  SYS_BOOT: ["reboot"],
   SYS_PACCT: ["acct"],
   SYSLOG: ["syslog"],
   SYS_TTY_CONFIG: ["vhangup"],
-  SYS_TIME: ["settimeofday", "clock_settime", "clock_adjtime"],
+  SYS_TIME: ["settimeofday", "clock_settime"],
   SYS_RAWIO: ["iopl", "ioperm"],
 };
 
-suite("the default system call filter", () => {
-  test("refuses a call unless the command has the capability for it", () => {
-    const without = refusedBy(defaultSeccomp([]));
+suite("the default seccomp profile", () => {
+  test("allows a privileged call only with its capability", () => {
     for (const [capability, names] of Object.entries(allowedBy)) {
-      const given = refusedBy(defaultSeccomp([capability]));
-      for (const name of names) {
-        assert.ok(without.includes(name), `${name} is refused`);
-        assert.ok(!given.includes(name), `${capability} allows ${name}`);
-      }
-      const others = Object.entries(allowedBy).filter(([other]) => other !== capability);
-      for (const name of others.flatMap(([, calls]) => calls))
-        assert.ok(given.includes(name), `${capability} does not allow ${name}`);
+      const others = Object.keys(allowedBy).filter((other) => other !== capability && other !== "SYS_ADMIN");
+      for (const name of names)
+        assert.deepEqual(
+          [allowedWith(capability).includes(name), allowedWith(...others).includes(name)],
+          [true, false],
+          name,
+        );
     }
   });
 
-  test("refuses keyrings and io_uring for all capabilities", () => {
-    const refused = refusedBy(defaultSeccomp(Object.keys(allowedBy)));
-    for (const name of ["add_key", "keyctl", "request_key", "io_uring_setup"])
-      assert.ok(refused.includes(name), name);
+  test("denies whatever it does not list, with any capabilities", () => {
+    assert.equal(defaultSeccomp([]).defaultAction, "SCMP_ACT_ERRNO");
+    const allowed = allowedWith(...Object.keys(allowedBy));
+    assert.ok(allowed.includes("read"));
+    for (const name of ["keyctl", "io_uring_setup", "open_tree_attr", "move_pages", "socket", "personality"])
+      assert.ok(!allowed.includes(name), name);
   });
 
-  test("refuses clone with new namespaces, and lets libraries use clone for threads", () => {
-    const { syscalls, defaultAction } = defaultSeccomp([]);
-    const flags = syscalls
-      .filter(({ names }) => names.includes("clone"))
-      .flatMap(({ args = [] }) => args as readonly { readonly value: number }[]) // the value in the specification
-      .reduce((sum, { value }) => sum | value, 0);
-    assert.equal(flags.toString(16), "7e020000"); // all CLONE_NEW… flags except NEWTIME, which clone(2) does not support
-    assert.equal(syscalls.find(({ names }) => names.includes("clone3"))?.errnoRet, os.constants.errno.ENOSYS);
-    assert.equal(defaultAction, "SCMP_ACT_ALLOW");
-    const ofAdmin = defaultSeccomp(["SYS_ADMIN"]).syscalls.flatMap(({ names }) => names);
-    assert.ok(!ofAdmin.includes("clone"));
+  test("denies clone with new namespaces, and makes libraries fall back from clone3", () => {
+    const ruleFor = (name: string) => defaultSeccomp([]).syscalls.find(({ names }) => names.includes(name));
+    assert.deepEqual(ruleFor("clone")?.args, [{ index: 0, op: "SCMP_CMP_MASKED_EQ", value: 0x7e02_0000 }]);
+    assert.equal(ruleFor("clone3")?.errnoRet, os.constants.errno.ENOSYS);
   });
 });
 
