@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readFileSync, realpathSync, rmdirSync, rmSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readFileSync, realpathSync, rmdirSync, rmSync } from "node:fs";
 import { hostname } from "node:os";
 import { isAbsolute } from "node:path";
 import { parseAddress, runAll, systemClock, systemRandom, WeftError } from "../core/index.ts";
@@ -131,7 +131,9 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
 function prepareRunFolder(paths: RootPaths): void {
   mountPrivateFolder(paths.run);
   mkdirSync(paths.netnsFolder, { recursive: true, mode: 0o700 });
-  mkdirSync(paths.fileFolder, { recursive: true, mode: 0o755 });
+  // A container can turn its /etc/hostname into a set-uid binary, so no other user may reach these files (CVE-2021-41091).
+  mkdirSync(paths.fileFolder, { recursive: true });
+  chmodSync(paths.fileFolder, 0o700);
 }
 
 function chosenDrivers({ drivers, extraDrivers = [] }: ControllerOptions): ControllerParts["drivers"] {

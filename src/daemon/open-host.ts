@@ -61,6 +61,7 @@ import { captureConsole, openLog, rotateDaemonLog } from "./log.ts";
 import { openContainers } from "./open-containers.ts";
 import { Host } from "./operations/host.ts";
 import { HostCluster } from "./operations/host-cluster.ts";
+import { makeStatePrivate } from "./operations/offline-operations.ts";
 import { planRequest } from "./operations/planner.ts";
 
 interface HostOptions extends Folders {
@@ -151,6 +152,7 @@ async function open(
   const clock = systemClock;
   const random = systemRandom;
   mkdirSync(run, { recursive: true, mode: 0o755 });
+  makeStatePrivate({ root, run });
   const started = await markStart(options);
   undo.push(started);
   const events = new EventLog(clock, newRunId(random));

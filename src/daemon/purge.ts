@@ -47,7 +47,7 @@ export async function purgeHost(folders: Folders, options: PurgeOptions): Promis
   }
   const volumes = join(folders.root, "volumes");
   const keep = !options.volumes && entriesOf(volumes).length > 0;
-  for (const folder of [folders.root, folders.run]) removeFolder(folder, keep ? "volumes" : undefined);
+  for (const folder of [folders.root, folders.run]) await removeFolder(folder, keep ? "volumes" : undefined);
   return keep ? volumes : undefined;
 }
 

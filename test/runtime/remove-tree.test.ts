@@ -57,6 +57,14 @@ suite("removeTree removes", () => {
       await removeTree(join(folder, "nothing"));
     }));
 
+  test("long paths whose names are not valid UTF-8", () =>
+    withFolder(async (folder) => {
+      const nest =
+        'name=$(printf "\\377%0200d" 0); mkdir tree; for level in $(seq 25); do mkdir top; mv tree "top/$name"; mv top tree; done';
+      execFileSync("sh", ["-ec", nest], { cwd: folder });
+      await removeTree(join(folder, "tree"));
+    }));
+
   test("paths longer than PATH_MAX", () =>
     withFolder(async (folder) => {
       const tree = join(folder, "tree");

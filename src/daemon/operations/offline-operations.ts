@@ -1,4 +1,4 @@
-import { existsSync, lstatSync, readdirSync, rmSync } from "node:fs";
+import { chmodSync, chownSync, existsSync, lstatSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Finding } from "../../api/index.ts";
 import { checkRecords, restoreRecords } from "../../cnm/index.ts";
@@ -6,6 +6,7 @@ import { type Folders, howToStart, WeftError } from "../../core/index.ts";
 import { diagnose } from "../../explain/index.ts";
 import { LinuxFacts } from "../../facts/index.ts";
 import { isMountPoint } from "../../kernel/index.ts";
+import { removeTree } from "../../runtime/index.ts";
 import { readConfig } from "../config.ts";
 
 /** The result of a check of the store. */
@@ -26,14 +27,28 @@ const diskFolder = "lost+found";
 /** Refuses folders with other files, because a purge removes the folders. Throws FOLDER_NOT_OWN. */
 export function refuseOtherFiles({ root, run }: Folders): void {
   for (const folder of [root, run]) {
-    const other = entriesOf(folder).find((name) => !ownEntries.test(name) && name !== diskFolder);
+    const other = foreignEntry(folder);
     if (other === undefined) continue;
     throw new WeftError("FOLDER_NOT_OWN", `${folder} is not a directory of weft: it contains ${other}`);
   }
 }
 
+/**
+ * Closes the state directory to other users, even if it existed before. A directory that also holds the API socket or someone else's
+ * files is left alone; weft's subdirectories are private in any case.
+ */
+export function makeStatePrivate({ root, run }: Folders): void {
+  if (!existsSync(root) || `${run}/`.startsWith(`${root}/`) || foreignEntry(root) !== undefined) return;
+  chownSync(root, 0, 0);
+  chmodSync(root, 0o700);
+}
+
+function foreignEntry(folder: string): string | undefined {
+  return entriesOf(folder).find((name) => !ownEntries.test(name) && name !== diskFolder);
+}
+
 /** Removes a daemon's directory, except for the entry named `keep`. A mount point or symbolic link is only emptied. */
-export function removeFolder(folder: string, keep?: string): void {
+export async function removeFolder(folder: string, keep?: string): Promise<void> {
   const names = entriesOf(folder);
   const unwanted = names.filter((name) => name !== diskFolder && name !== keep);
   const isKept =
@@ -41,7 +56,7 @@ export function removeFolder(folder: string, keep?: string): void {
     isMountPoint(folder) ||
     lstatSync(folder, { throwIfNoEntry: false })?.isSymbolicLink();
   const paths = isKept ? unwanted.map((name) => join(folder, name)) : [folder];
-  for (const path of paths) rmSync(path, { recursive: true, force: true });
+  for (const path of paths) await removeTree(path);
 }
 
 /** Lists a directory. Returns nothing if it does not exist. */
