@@ -5,7 +5,7 @@ import { isKernelError } from "../src/kernel/index.ts";
 import * as sys from "../src/kernel/syscalls.ts";
 
 /** What a test can need of the kernel. weft itself probes neither SCTP nor NFS, because a probe would load their modules on every host. */
-export const needNames = [...featureNames, "SCTP", "NFS", "br_netfilter"] as const;
+export const needNames = [...featureNames, "SCTP", "NFS", "br_netfilter", "AppArmor"] as const;
 
 /** One of {@link needNames}. */
 export type Need = (typeof needNames)[number];
@@ -18,12 +18,17 @@ export function unmetNeeds(
   needs: readonly Need[],
 ): readonly { readonly name: Need; readonly module: string }[] {
   const features = probeFeatures(
-    needs.filter((need) => need !== "SCTP" && need !== "NFS" && need !== "br_netfilter"),
+    needs.filter(
+      (need) => need !== "SCTP" && need !== "NFS" && need !== "br_netfilter" && need !== "AppArmor",
+    ),
   );
   return [
     ...features.filter(({ available }) => !available),
     ...(needs.includes("SCTP") && !hasSctp() ? [{ name: "SCTP", module: "sctp" } as const] : []),
     ...(needs.includes("NFS") && !hasNfs() ? [{ name: "NFS", module: "nfsd" } as const] : []),
+    ...(needs.includes("AppArmor") && !existsSync("/sys/kernel/security/apparmor")
+      ? [{ name: "AppArmor", module: "apparmor" } as const]
+      : []),
     // No test loads this module, because it changes what the machine's own bridges do.
     ...(needs.includes("br_netfilter") && !existsSync("/proc/sys/net/bridge")
       ? [{ name: "br_netfilter", module: "br_netfilter" } as const]

@@ -100,12 +100,12 @@ export function checkRequest(record: Pick<ContainerRecord, "config" | "id">): vo
     }
   }
   const unknown = Command.SecurityOpt.find(
-    (text) => !/^(no-new-privileges([:=](true|false))?$|seccomp=)/.test(text),
+    (text) => !/^(no-new-privileges([:=](true|false))?$|seccomp=|apparmor=.)/.test(text),
   );
   if (unknown !== undefined) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid --security-opt ${JSON.stringify(unknown)}: it should be no-new-privileges, seccomp=FILE or seccomp=unconfined`,
+      `invalid --security-opt ${JSON.stringify(unknown)}: it should be no-new-privileges, seccomp=FILE|unconfined or apparmor=PROFILE|unconfined`,
     );
   }
   checkContainer((sandbox) => containerInit(record, Command, sandbox, { attached: false }));
@@ -295,7 +295,8 @@ export function containerInit(
   } = command;
   unused satisfies Record<string, never>; // the compiler reports a new field of the request here
   const { MaxSize = 0, MaxFile = 1 } = config.LogConfig;
-  const seccomp = SecurityOpt.map(seccompIn).findLast((text) => text !== undefined);
+  const securityOption = (prefix: string) =>
+    SecurityOpt.findLast((text) => text.startsWith(prefix))?.slice(prefix.length);
   return {
     id,
     sandbox,
@@ -320,7 +321,7 @@ export function containerInit(
     capabilities: { add: CapAdd, drop: CapDrop },
     privileged: Privileged,
     noNewPrivileges: SecurityOpt.some((text) => /^no-new-privileges([:=]true)?$/.test(text)),
-    ...(seccomp !== undefined && { seccomp }),
+    ...compact({ seccomp: securityOption("seccomp="), appArmor: securityOption("apparmor=") }),
     init: Init,
     terminal: Tty,
     input: !OpenStdin ? "none" : attached && !Tty ? "attached" : "kept",
@@ -353,10 +354,6 @@ function mountInit(mount: Mount, volumeFolder: string | undefined): MountInit {
     case "tmpfs":
       return { type: Type, target, options: [...Options, ...(readOnly ? ["ro"] : [])] };
   }
-}
-
-function seccompIn(option: string): string | undefined {
-  return option.startsWith("seccomp=") ? option.slice("seccomp=".length) : undefined;
 }
 
 /** Parses `NAME=value` entries. The last value of a name counts. Throws INVALID_OPTION. */

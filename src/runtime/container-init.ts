@@ -98,6 +98,8 @@ export interface ContainerInit {
   readonly noNewPrivileges?: boolean;
   /** "unconfined", or a filter as JSON in Docker's or the OCI's format; weft's default filter when not given. */
   readonly seccomp?: string;
+  /** "unconfined", or the name of a loaded AppArmor profile. Default: weft's own profile, if the host enforces AppArmor. */
+  readonly appArmor?: string;
   /** Run a small init as process 1. It forwards signals to the command and reaps orphaned processes. */
   readonly init?: boolean;
   /** Connect the command to a terminal instead of three separate streams. */

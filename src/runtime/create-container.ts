@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { defaultLabFolder, type KeyedLock, messageOf, WeftError } from "../core/index.ts";
 import { closeFd, openOwnerOfNetns } from "../kernel/index.ts";
+import { prepareAppArmor } from "./apparmor.ts";
 import { endInput } from "./command-streams.ts";
 import type { MountInit } from "./container-init.ts";
 import { findUser, readUserFiles } from "./container-user.ts";
@@ -10,7 +11,8 @@ import { findDevices } from "./devices.ts";
 import { endFilling, fillVolume } from "./fill-volume.ts";
 import { mountFurtherLayers, mountRoot, prepareLayers, unmountFurtherLayers, unmountRoot } from "./layers.ts";
 import { type MonitorInit, startMonitor } from "./monitor.ts";
-import { type ContainerFacts, ociConfig } from "./oci-config.ts";
+import { checkMountTargets, checkRoot } from "./mount-targets.ts";
+import { type ContainerFacts, mountsOf, ociConfig } from "./oci-config.ts";
 import { findProgram } from "./programs.ts";
 import { entersUserNamespace } from "./user-namespace.ts";
 
@@ -49,6 +51,7 @@ export async function createContainer(monitor: MonitorInit, { root, volumeLock }
   )
     throw new WeftError("INVALID_COMMAND", `rootfs ${JSON.stringify(init.rootfs)} is not a directory`);
   for (const mount of init.mounts ?? []) if (mount.type === "bind") ensureSource(mount);
+  const appArmorProfile = await prepareAppArmor(init);
   const layers = prepareLayers(folder, {
     rootfs: init.rootfs,
     cwd: init.cwd ?? "/",
@@ -58,7 +61,8 @@ export async function createContainer(monitor: MonitorInit, { root, volumeLock }
   try {
     const user = findUser(init.user ?? "", readUserFiles(rootPath));
     const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
-    const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices };
+    const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices, appArmorProfile };
+    await checkMountTargets(rootPath, mountsOf(init, facts)); // before a volume is filled through a hostile link
     const mounts: MountInit[] = [];
     for (const mount of init.mounts ?? [])
       mounts.push(mount.type === "volume" ? await prepareVolume(mount, folder, volumeLock) : mount);
@@ -97,10 +101,13 @@ async function prepareVolume(mount: VolumeInit, folder: string, lock: KeyedLock)
   return { ...mount, source };
 }
 
-function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
-  const config = JSON.stringify(ociConfig(monitor.init, facts));
-  writeFileSync(join(monitor.folder, "config.json"), config, { mode: 0o600 });
-  return startMonitor(monitor);
+async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
+  const config = ociConfig(monitor.init, facts);
+  await checkMountTargets(facts.rootPath, config.mounts); // the filled volumes can contain links too
+  writeFileSync(join(monitor.folder, "config.json"), JSON.stringify(config), { mode: 0o600 });
+  const pid = await startMonitor(monitor);
+  checkRoot(facts.rootPath, pid);
+  return pid;
 }
 
 async function launchInUserNamespace(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {

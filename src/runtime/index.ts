@@ -2,6 +2,7 @@
 // Start with launcher.ts.
 // May import: cnm, kernel, core.
 
+export { appArmorState } from "./apparmor.ts";
 export { execAttached } from "./attached-exec.ts";
 export { defaultCapabilities } from "./capabilities.ts";
 export { cgroupProblem } from "./cgroups.ts";
@@ -19,6 +20,7 @@ export { type ExecCall, type ExecInit, execWithOutput } from "./exec-process.ts"
 export { hangUp } from "./hang-up.ts";
 export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.ts";
 export { type LogOptions, readLog } from "./log-reader.ts";
+export { isReservedPath } from "./mount-targets.ts";
 export { checkContainer } from "./oci-config.ts";
 export { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
 export { findExecutable, findProgram, findPrograms, type Programs } from "./programs.ts";

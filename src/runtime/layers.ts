@@ -50,7 +50,7 @@ const diskFileSystems: ReadonlySet<string> = new Set([
 ]);
 
 /** Folders with the kernel's own file systems. Each container gets new ones. */
-const kernelFolders = ["/dev", "/proc", "/sys"] as const;
+export const kernelFolders = ["/dev", "/proc", "/sys"] as const;
 
 /** Folders that belong to the command alone and show none of the host's files. */
 const ownFolders = ["/tmp", "/run", ...kernelFolders] as const;
@@ -211,7 +211,7 @@ function copyOwnerAndMode(folder: string, other: string): void {
 function makeMountPoints(root: Layer): void {
   for (const path of ["proc", "sys", "dev", ...mountedFiles.map((file) => dirname(file))])
     makeCoveringFolder(root, path);
-  // Otherwise an image could fill a volume at /dev with links, which the OCI runtime follows (CVE-2025-31133).
+  // The image's own files must not show here while the OCI runtime resolves mount targets (see mount-targets.ts).
   for (const path of kernelFolders) makeOpaque(join(root.upper, path));
   for (const file of mountedFiles) writeFileSync(join(root.upper, file), "");
 }
@@ -270,7 +270,8 @@ function hostMounts(): readonly HostMount[] {
     .sort((a, b) => a.point.length - b.point.length);
 }
 
-function isWithin(path: string, folder: string): boolean {
+/** Whether a normalized path is `folder` or lies below it. */
+export function isWithin(path: string, folder: string): boolean {
   return path === folder || folder === "/" || path.startsWith(`${folder}/`);
 }
 

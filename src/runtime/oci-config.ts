@@ -9,7 +9,8 @@ import type { FoundUser } from "./container-user.ts";
 import type { FoundDevice } from "./devices.ts";
 import { type Layer, layerOptions, mergedPath } from "./layers.ts";
 import { lockedMountFlags } from "./mount-flags.ts";
-import { defaultSeccomp, parseSeccomp } from "./seccomp.ts";
+import { isReservedPath, type OciMount } from "./mount-targets.ts";
+import { defaultSeccomp, isKernelSince, parseSeccomp } from "./seccomp.ts";
 
 /** The input of {@link ociConfig} that depends on the host. */
 export interface ContainerFacts {
@@ -22,16 +23,10 @@ export interface ContainerFacts {
   /** Path of the init program on the host; undefined when the container runs without one. */
   readonly initProgram: string | undefined;
   readonly devices?: readonly FoundDevice[];
+  /** Absent if the container runs without an AppArmor profile. */
+  readonly appArmorProfile?: string | undefined;
   /** Path of the user namespace that the container enters; absent when it stays in the host's. */
   readonly userNamespace?: string | undefined;
-}
-
-/** An entry of `mounts` in the OCI runtime specification. */
-interface OciMount {
-  readonly destination: string;
-  readonly type: string;
-  readonly source: string;
-  readonly options: readonly string[];
 }
 
 /** The PATH of a command whose environment has none. Docker's is the same (moby: daemon/pkg/oci/defaults.go). */
@@ -115,6 +110,7 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
       ...ociProcess(init, { user: facts.user, capabilities, hostname }),
       args: facts.initProgram === undefined ? init.command : [initTarget, "--", ...init.command],
       rlimits: rlimitsOf(init.ulimits ?? []),
+      ...(facts.appArmorProfile !== undefined && { apparmorProfile: facts.appArmorProfile }),
     },
     mounts: mountsOf(init, facts),
     linux: {
@@ -203,14 +199,15 @@ function checkCommand(command: readonly string[], environment: Readonly<Record<s
     throw new WeftError("INVALID_COMMAND", `a NUL character in ${JSON.stringify(unfit)}`);
 }
 
-function mountsOf(
+/** Returns the mounts in the order in which the runtime makes them. Throws INVALID_OPTION. */
+export function mountsOf(
   init: ContainerInit,
   { layers, initProgram, userNamespace }: ContainerFacts,
 ): readonly OciMount[] {
   const own = (init.mounts ?? []).toSorted((a, b) => a.target.length - b.target.length); // parent folders first
   const files = init.sandbox.files.filter(({ target }) => !own.some((mount) => mount.target === target));
+  const fileOptions = ["nosuid", "nodev", "noexec", ...(init.readOnly === true ? ["ro"] : [])];
   const mounts = [
-    ...kernelMounts(init.privileged === true),
     // A new tmpfs at each start, as after a boot. tmpcopyup copies the folders that the layer of / has in /run.
     ...(init.rootfs === undefined ? [tmpfs("/run", ["nosuid", "nodev", "mode=755", "tmpcopyup"])] : []),
     ...layers
@@ -218,9 +215,12 @@ function mountsOf(
       .map((layer) =>
         userNamespace === undefined ? overlay(layer) : bind(mergedPath(layer), layer.point, []),
       ),
-    ...own.map(ociMount),
-    ...files.map(({ source, target }) => bind(source, target, ["nosuid", "nodev", "noexec"])),
+    ...own.filter(({ target }) => !isReservedPath(target)).map(ociMount),
+    ...files.map(({ source, target }) => bind(source, target, fileOptions)),
     ...(initProgram === undefined ? [] : [bind(initProgram, initTarget, ["ro", "nosuid", "nodev"])]),
+    // These come last, so that they cover any mount that a symbolic link has redirected there.
+    ...kernelMounts(init.privileged === true),
+    ...own.filter(({ target }) => isReservedPath(target)).map(ociMount),
   ];
   return userNamespace === undefined ? mounts : mounts.map(withLockedFlags);
 }
@@ -264,13 +264,25 @@ function ociMount(mount: MountInit): OciMount {
     );
   if (normalize(mount.target) === "/")
     throw new WeftError("INVALID_OPTION", "invalid mount path: the destination can't be '/'");
-  if (mount.type === "tmpfs") return tmpfs(mount.target, ["nosuid", "nodev", ...(mount.options ?? [])]);
+  if (mount.type === "tmpfs")
+    return tmpfs(mount.target, ["nosuid", "nodev", "noexec", ...(mount.options ?? [])]);
   const propagation = mount.type === "bind" ? mount.propagation : undefined;
   // The launcher gives each volume a source. Only a check sees one without.
-  return bind(mount.source ?? "", mount.target, mount.readOnly === true ? ["ro"] : [], propagation);
+  return bind(
+    mount.source ?? "",
+    mount.target,
+    mount.readOnly === true ? readOnlyOptions() : [],
+    propagation,
+  );
 }
 
-function bind(
+/** Returns the options of a read-only bind mount. Since Linux 5.12, they also cover the mounts below it (mount_setattr(2)). */
+export function readOnlyOptions(): readonly string[] {
+  return isKernelSince("5.12") ? ["ro", "rro"] : ["ro"];
+}
+
+/** Returns a recursive bind mount. */
+export function bind(
   source: string,
   destination: string,
   options: readonly string[],
@@ -279,7 +291,8 @@ function bind(
   return { destination, type: "bind", source, options: ["rbind", propagation, ...options] };
 }
 
-function tmpfs(destination: string, options: readonly string[]): OciMount {
+/** Returns a new tmpfs. */
+export function tmpfs(destination: string, options: readonly string[]): OciMount {
   return { destination, type: "tmpfs", source: "tmpfs", options };
 }
 
@@ -294,7 +307,8 @@ function resourcesOf({ memoryBytes, cpus, processes }: LimitsInit) {
   };
 }
 
-function deviceRules(privileged: boolean, devices: readonly FoundDevice[]) {
+/** Returns the rules of the device cgroup. */
+export function deviceRules(privileged: boolean, devices: readonly FoundDevice[]) {
   if (privileged) return [{ allow: true, access: "rwm" }];
   return [
     { allow: false, access: "rwm" },

@@ -117,9 +117,9 @@ suite("the configuration of a container", () => {
   test("starts the init program with the command as arguments", () => {
     const { process, mounts } = configOf({ command: ["serve", "-v"] }, { initProgram: "/usr/bin/tini" });
     assert.deepEqual(process.args, ["/run/init", "--", "serve", "-v"]);
-    const last = mounts.at(-1);
-    assert.deepEqual([last?.source, last?.destination], ["/usr/bin/tini", "/run/init"]);
-    assert.ok(last?.options.includes("ro"));
+    const init = mounts.find(({ destination }) => destination === "/run/init");
+    assert.equal(init?.source, "/usr/bin/tini");
+    assert.ok(init?.options.includes("ro"));
   });
 
   test("restricts a command unless it is privileged", () => {
@@ -182,6 +182,15 @@ suite("the mounts of a container", () => {
     ]);
   });
 
+  test("are covered by the kernel's file systems, unless the operator placed them there", () => {
+    const order = ["/data", "/etc/hosts", "/proc", "/dev", "/sys", "/dev/log"];
+    const { mounts } = configOf({ mounts: ["/dev/log", "/data"].map(bind) });
+    assert.deepEqual(
+      mounts.map(({ destination }) => destination).filter((path) => order.includes(path)),
+      order,
+    );
+  });
+
   test("can replace a file of the sandbox", () => {
     const { mounts } = configOf({ mounts: [bind("/etc/hosts")] });
     const sources = mounts.filter(({ destination }) => destination === "/etc/hosts").map((one) => one.source);
@@ -196,10 +205,12 @@ suite("the mounts of a container", () => {
       "rbind",
       "rprivate",
       "ro",
+      "rro",
     ]);
     assert.deepEqual(optionsOf({ type: "tmpfs", target: "/data", options: ["size=1m"] }), [
       "nosuid",
       "nodev",
+      "noexec",
       "size=1m",
     ]);
   });

@@ -100,7 +100,7 @@ export const CommandConfig = z
     Privileged: z.boolean().default(false),
     SecurityOpt: z.array(z.string()).default([]).meta({
       description:
-        "no-new-privileges, seccomp=unconfined, or seccomp= followed by a seccomp profile as JSON.",
+        "no-new-privileges, apparmor=PROFILE, apparmor=unconfined, seccomp=unconfined, or seccomp= followed by a seccomp profile as JSON.",
     }),
     Init: z
       .boolean()

@@ -37,8 +37,10 @@ export function processOf(service: ComposeValue, origin: StackOrigin) {
 
 function securityOptionOf(option: ComposeValue): readonly string[] {
   const text = option.text().replace(":", "=");
-  if (/^(no-new-privileges(=true|=false)?|seccomp=unconfined)$/.test(text)) return [text];
-  option.warn(`weft ignores ${option.text()}: it has only no-new-privileges and seccomp=unconfined`);
+  if (/^(no-new-privileges(=true|=false)?|seccomp=unconfined|apparmor=.+)$/.test(text)) return [text];
+  option.warn(
+    `weft ignores ${option.text()}: it supports only no-new-privileges, seccomp=unconfined and apparmor`,
+  );
   return [];
 }
 

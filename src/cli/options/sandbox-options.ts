@@ -149,7 +149,7 @@ const limitOptions = {
   CapDrop: list("--cap-drop <capability>", "Drop a capability"),
   SecurityOpt: listOf(
     "--security-opt <option>",
-    "no-new-privileges, seccomp=FILE or seccomp=unconfined",
+    "no-new-privileges, seccomp=FILE|unconfined or apparmor=PROFILE|unconfined",
     securityOption,
   ),
   Init: flag("--init", "Run an init process that reaps zombie processes"),
@@ -238,7 +238,7 @@ function environmentFile(
  */
 function securityOption(value: string, environment: CliEnvironment): string {
   const path = /^seccomp[=:](.*)$/s.exec(value)?.[1];
-  if (path === undefined) return value;
+  if (path === undefined) return value.replace(/^apparmor:/, "apparmor=");
   return `seccomp=${path === "unconfined" ? path : readText("--security-opt", path, environment)}`;
 }
 

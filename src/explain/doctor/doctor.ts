@@ -4,7 +4,13 @@ import type { Controller, HostDrift } from "../../cnm/index.ts";
 import { type FailingJob, isWeftError, messageOf } from "../../core/index.ts";
 import { engineFindings } from "../../engines/index.ts";
 import type { Feature, HostFacts } from "../../facts/index.ts";
-import { cgroupProblem, findProgram, findPrograms, type Programs } from "../../runtime/index.ts";
+import {
+  appArmorState,
+  cgroupProblem,
+  findProgram,
+  findPrograms,
+  type Programs,
+} from "../../runtime/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { clusterFindings } from "./cluster-findings.ts";
@@ -124,7 +130,15 @@ function runtimeFindings(): readonly Finding[] {
     problem === undefined
       ? { Check: "cgroups", Level: "ok", Found: "writable", Advice: "" }
       : { Check: "cgroups", Level: "problem", ...problem },
+    ...appArmorFindings(),
   ];
+}
+
+function appArmorFindings(): readonly Finding[] {
+  const { isEnabled, parser } = appArmorState();
+  if (!isEnabled || parser !== undefined) return [];
+  const Found = "apparmor_parser is missing, so containers run without an AppArmor profile";
+  return [{ Check: "AppArmor", Level: "warning", Found, Advice: "install the apparmor package" }];
 }
 
 function imageFinding(): Finding {

@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { sys } from "../../src/kernel/index.ts";
+import { makeBusyboxRoot } from "./busybox-root.ts";
+import { shell, withLauncher } from "./launcher-scene.ts";
+
+test("an image cannot map a numeric user or group to root", () =>
+  withLauncher(async (scene) => {
+    const rootfs = makeBusyboxRoot(scene.folder);
+    writeFileSync(join(rootfs, "etc/passwd"), "1000:x:0:0::/:/bin/sh\n01000:x:0:0::/:/bin/sh\n");
+    writeFileSync(join(rootfs, "etc/group"), "1000:x:0:\n01000:x:0:\n");
+    for (const [user, ids] of [
+      ["1000:1000", "1000 1000"],
+      ["01000:01000", "1000 1000"],
+      ["0:0", "0 0"],
+    ] as const)
+      assert.deepEqual(await scene.shell("echo $(id -u) $(id -G)", { rootfs, user }), [0, ids]);
+  }));
+
+test("read-only also covers submounts and /etc/hosts", () =>
+  withLauncher(async (scene) => {
+    const rootfs = makeBusyboxRoot(scene.folder);
+    const source = join(scene.folder, "shared");
+    mkdirSync(join(source, "sub"), { recursive: true });
+    writeFileSync(join(source, "hosts"), "");
+    sys.mount("tmpfs", join(source, "sub"), "tmpfs", 0, null);
+    const sandbox = {
+      ...scene.sandbox,
+      files: [{ source: join(source, "hosts"), target: "/etc/hosts" as const }],
+    };
+    const command = shell("for file in /h/a /h/sub/a /etc/hosts; do touch $file 2>&- && echo $file; done");
+    for (const readOnly of [true, false]) {
+      const container = await scene.launcher.run({
+        sandbox,
+        rootfs,
+        command,
+        readOnly,
+        mounts: [{ type: "bind", source, target: "/h", readOnly }],
+      });
+      await container.exited;
+      assert.equal(await scene.printed(container), readOnly ? "" : "/h/a\n/h/sub/a\n/etc/hosts");
+    }
+    sys.umount(join(source, "sub"), sys.MNT_DETACH);
+  }));
