@@ -1,5 +1,5 @@
 import { isWeftError, WeftError } from "../core/index.ts";
-import { type ExposedPort, parseExposed } from "../ports/index.ts";
+import { type ExposedPort, parseExposedRange } from "../ports/index.ts";
 import type { Filters } from "./schema/index.ts";
 
 /** The filters of a list. Each key has a function that tells whether an item matches a value. */
@@ -123,11 +123,8 @@ export function wordKey<T>(
  */
 export function parsePorts(key: string, value: string): (ports: readonly ExposedPort[]) => boolean {
   try {
-    const wanted = parseExposed(value);
-    return (ports) =>
-      ports.some((one) =>
-        wanted.some(({ port, protocol }) => port === one.port && protocol === one.protocol),
-      );
+    const { protocol, first, last } = parseExposedRange(value);
+    return (ports) => ports.some((one) => one.protocol === protocol && one.port >= first && one.port <= last);
   } catch (error) {
     if (!isWeftError(error, "INVALID_PORT")) throw error;
     throw new WeftError(

@@ -1,7 +1,9 @@
 import { resolve } from "node:path";
 import { z } from "zod";
 import { HealthCheck, Image } from "../api/index.ts";
-import { compact, timeText } from "../core/index.ts";
+import { compact, messageOf, timeText } from "../core/index.ts";
+import { mergeExposed } from "../ports/index.ts";
+import { isReservedPath } from "../runtime/index.ts";
 import { arrayOf, IdText, recordOf, Table } from "../store/index.ts";
 import { shortName } from "./registry/index.ts";
 
@@ -83,24 +85,56 @@ export const ImageHealth = z
     return HealthCheck.parse(compact({ Args, Retries: Retries || undefined, ...times }));
   });
 
+const maxItems = 1024;
+const maxVolumes = 128;
+/** PATH_MAX. */
+const maxTextLength = 4096;
+
 const Text = z
   .string()
+  .max(maxTextLength)
   .nullish()
   .transform((text) => text ?? "");
 const Texts = z
   .array(z.string())
+  .max(maxItems)
   .nullish()
   .transform((texts) => texts ?? []);
 const Keys = z
-  .record(z.string(), z.unknown())
+  .record(z.string().max(maxTextLength), z.unknown())
   .nullish()
   .transform((members) => Object.keys(members ?? {}));
 
-/** Reads an image's configuration (github.com/opencontainers/image-spec, config.md). Builders write null for an empty field. */
+/** These appear in messages. */
+const PlatformName = Text.pipe(z.string().regex(/^[\w./-]{0,32}$/));
+
+/** Images that run systemd declare /sys/fs/cgroup, so a reserved path is ignored rather than rejected. */
+const Volumes = Keys.transform((paths) =>
+  [...new Set(paths.map((path) => resolve("/", path)))].filter((path) => !isReservedPath(path)),
+).pipe(z.array(z.string()).max(maxVolumes));
+
+/** Docker's builder lists every port of a range separately, and accepts EXPOSE 0. */
+const ExposedPorts = Keys.transform((ports, context) => {
+  try {
+    return mergeExposed(ports.filter((port) => !/^0(\/|$)/.test(port)));
+  } catch (error) {
+    context.addIssue(messageOf(error));
+    return z.NEVER;
+  }
+}).pipe(z.array(z.string()).max(maxItems));
+
+const Labels = z
+  .record(z.string(), z.string())
+  .refine((labels) => Object.keys(labels).length <= maxItems, `more than ${maxItems} labels`);
+
+/**
+ * Reads an image's configuration (github.com/opencontainers/image-spec, config.md). Every list is bounded here, so the rest of the
+ * daemon needs no limits of its own. Builders write null for an empty field.
+ */
 export const ImageConfiguration = z.object({
   created: Text.transform((text) => Date.parse(text) || 0),
-  architecture: Text,
-  os: Text,
+  architecture: PlatformName,
+  os: PlatformName,
   rootfs: z.object({ diff_ids: Texts }),
   config: z
     .preprocess(
@@ -112,9 +146,9 @@ export const ImageConfiguration = z.object({
         Cmd: Texts,
         WorkingDir: Text.transform((path) => path && resolve("/", path)),
         StopSignal: Text,
-        Volumes: Keys.transform((paths) => [...new Set(paths.map((path) => resolve("/", path)))]),
-        ExposedPorts: Keys.transform((ports) => ports.filter((port) => !/^0(\/|$)/.test(port))), // Docker builds with EXPOSE 0
-        Labels: z.preprocess((labels) => labels ?? {}, z.record(z.string(), z.string())),
+        Volumes,
+        ExposedPorts,
+        Labels: z.preprocess((labels) => labels ?? {}, Labels),
         Healthcheck: ImageHealth,
       }),
     )

@@ -22,6 +22,12 @@ export type { PortProxies, PortProxy, ProxyStats } from "./port-proxies.ts";
 export type { PortRange } from "./port-records.ts";
 export { PortBinding, PortSpec } from "./port-records.ts";
 export type { PortSockets } from "./port-sockets.ts";
-export { type ExposedPort, parseExposed, parsePortSpecs } from "./port-spec.ts";
+export {
+  type ExposedPort,
+  mergeExposed,
+  parseExposed,
+  parseExposedRange,
+  parsePortSpecs,
+} from "./port-spec.ts";
 export { ProxyService } from "./proxy-service.ts";
 export { RestartingProxies } from "./restarting-proxies.ts";

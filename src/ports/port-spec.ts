@@ -49,9 +49,28 @@ export function parsePortSpecs(texts: readonly string[]): readonly PortSpec[] {
  * INVALID_PORT.
  */
 export function parseExposed(text: string): readonly ExposedPort[] {
-  const { body, protocol } = splitProtocol(text);
-  const { first, last } = parseRange(body, "containerPort");
+  const { protocol, first, last } = parseExposedRange(text);
   return Array.from({ length: last - first + 1 }, (_, i) => ({ protocol, port: first + i }));
+}
+
+/** Like {@link parseExposed}, but keeps a range as a range. */
+export function parseExposedRange(text: string): PortRange & { readonly protocol: PortProtocol } {
+  const { body, protocol } = splitProtocol(text);
+  return { protocol, ...parseRange(body, "containerPort") };
+}
+
+/** Merges overlapping and adjacent EXPOSE entries, so that no port appears twice. Throws INVALID_PORT. */
+export function mergeExposed(texts: readonly string[]): string[] {
+  const sorted = texts
+    .map(parseExposedRange)
+    .sort((a, b) => a.protocol.localeCompare(b.protocol) || a.first - b.first);
+  const merged: typeof sorted = [];
+  for (const range of sorted) {
+    const previous = merged.at(-1);
+    if (previous?.protocol !== range.protocol || range.first > previous.last + 1) merged.push(range);
+    else merged[merged.length - 1] = { ...previous, last: Math.max(previous.last, range.last) };
+  }
+  return merged.map((range) => `${formatRange(range)}/${range.protocol}`);
 }
 
 /** Formats a spec in its canonical form, which {@link parsePortSpec} can parse. */

@@ -1,7 +1,7 @@
 import { addressPart, type Id, type IpAddress, newId, parseAddress, WeftError } from "../../core/index.ts";
 import { isKernelError, type KernelError } from "../../kernel/index.ts";
 import { furtherAddresses } from "../../policy/index.ts";
-import { type PortSpec, parseExposed, parsePortSpecs } from "../../ports/index.ts";
+import { type PortSpec, parseExposed, parseExposedRange, parsePortSpecs } from "../../ports/index.ts";
 import { type CnmContext, networkOf, sandboxOf, sandboxOwner, throwIfAborted } from "../context.ts";
 import { connect } from "../endpoints/connect.ts";
 import {
@@ -250,6 +250,9 @@ function hostAddresses({ tables, hostGatewayAddresses }: CnmContext): readonly I
   );
 }
 
+/** An image chooses its exposed ports, and must not be able to take all ephemeral ports of the host. */
+const maxPublishAll = 1024;
+
 /**
  * Returns the ports to publish: those in `ports`, and with `publishAll` also the other exposed ones. Throws
  * INVALID_PORT.
@@ -260,8 +263,16 @@ function wantedPorts({
   publishAll = false,
 }: SandboxOptions): readonly PortSpec[] {
   const named = parsePortSpecs(ports);
-  const exposed = exposedPorts.flatMap(parseExposed);
+  const count = exposedPorts
+    .map(parseExposedRange)
+    .reduce((sum, { first, last }) => sum + last - first + 1, 0);
   if (!publishAll) return named;
+  if (count > maxPublishAll)
+    throw new WeftError(
+      "INVALID_PORT",
+      `cannot publish all ${count} exposed ports: the limit is ${maxPublishAll}. Publish the ones you need with -p`,
+    );
+  const exposed = exposedPorts.flatMap(parseExposed);
   const open = new Set(named.map(({ protocol, port }) => `${port}/${protocol}`));
   return [...named, ...exposed.filter(({ protocol, port }) => !open.has(`${port}/${protocol}`))];
 }

@@ -2,7 +2,7 @@ import { z } from "zod";
 import { isName } from "../../cnm/index.ts";
 import { machinesIn } from "../../containers/index.ts";
 import { parseAddress } from "../../core/index.ts";
-import { type PortBinding, parseExposed } from "../../ports/index.ts";
+import { type PortBinding, parseExposedRange } from "../../ports/index.ts";
 import type { Attachments } from "../attachments.ts";
 import type { EngineApi } from "../engine-api.ts";
 import { imageLabelsOf, LabelledConfig } from "../image-labels.ts";
@@ -54,13 +54,9 @@ export async function describeContainer(api: EngineApi, attachments: Attachments
 
 function bindingsOf(ports: z.infer<typeof Inspected>["NetworkSettings"]["Ports"]): readonly PortBinding[] {
   return Object.entries(ports ?? {}).flatMap(([exposed, published]) =>
-    parseExposed(exposed).flatMap(({ protocol, port }) =>
-      (published ?? []).map(({ HostIp, HostPort }) => ({
-        protocol,
-        port,
-        hostAddress: parseAddress(HostIp || "0.0.0.0"),
-        hostPort: Number(HostPort),
-      })),
-    ),
+    (published ?? []).map(({ HostIp, HostPort }) => {
+      const { protocol, first: port } = parseExposedRange(exposed);
+      return { protocol, port, hostAddress: parseAddress(HostIp || "0.0.0.0"), hostPort: Number(HostPort) };
+    }),
   );
 }
