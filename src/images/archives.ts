@@ -1,55 +1,98 @@
-import { createReadStream, createWriteStream, statSync, symlinkSync } from "node:fs";
+// An archive is loaded in two steps. skopeo first converts it to a directory of blobs, without any access to the image store, because
+// some versions follow the links in an archive. The second step reads those blobs exactly as it would read a registry's.
+
+import {
+  createReadStream,
+  createWriteStream,
+  lstatSync,
+  mkdtempSync,
+  readdirSync,
+  realpathSync,
+  statSync,
+} from "node:fs";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { createGunzip } from "node:zlib";
 import { z } from "zod";
 import { isWeftError, messageOf, WeftError } from "../core/index.ts";
-import type { ImageSource } from "./registries.ts";
+import { confinedInput, removeTree } from "../runtime/index.ts";
+import type { ImageRecord } from "./image-record.ts";
 import { fullName, parseImageName } from "./registry/index.ts";
-import type { Unpacking } from "./unpack.ts";
+import { type Unpacking, unpack } from "./unpack.ts";
 
-/** An image in an archive, with the full names that it has there. */
-export interface ArchivedImage extends ImageSource {
-  readonly names: readonly string[];
+/** Returns a path of an archive that can be mounted for skopeo. Throws IMAGE_UNAVAILABLE unless it is a regular file. */
+export async function mountableArchive(file: string, { scratch, signal }: Unpacking): Promise<string> {
+  const found = statSync(file, { throwIfNoEntry: false });
+  if (found?.isFile() !== true) throw new WeftError("IMAGE_UNAVAILABLE", "the daemon finds no such file");
+  if (found.nlink > 0) return realpathSync(file);
+  const copy = join(scratch, "archive"); // the CLI passes its standard input as an unnamed file
+  await pipeline(createReadStream(file), createWriteStream(copy), { signal }).finally(() =>
+    signal.throwIfAborted(),
+  );
+  return copy;
 }
 
-/** Returns a path of a file that skopeo can take: a colon has a meaning in its references. Throws IMAGE_UNAVAILABLE. */
-export function plainPath(file: string, { scratch }: Unpacking): string {
-  if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true)
-    throw new WeftError("IMAGE_UNAVAILABLE", "the daemon finds no such file");
-  const link = join(scratch, "archive");
-  symlinkSync(file, link);
-  return link;
-}
-
-/** Lists the images in an archive of `docker save` or `podman save`, or in an OCI image layout with one image. Throws IMAGE_UNAVAILABLE. */
-export async function imagesIn(file: string, unpacking: Unpacking): Promise<readonly ArchivedImage[]> {
-  const archive = await withoutGzip(plainPath(file, unpacking), unpacking);
-  const { skopeo, scratch, signal } = unpacking;
-  const ask = (...args: string[]) => skopeo.run({ args: ["--tmpdir", scratch, ...args], signal });
-  const isRefusal = (error: unknown) => isWeftError(error, "IMAGE_UNAVAILABLE") && !signal.aborted;
-  try {
-    const listing = await ask("list-tags", `docker-archive:${archive}`);
-    const { Tags } = z.object({ Tags: z.array(z.string()) }).parse(JSON.parse(listing.toString()));
-    // An image without a name is listed by its position, such as @0.
-    return Tags.map((tag) => ({
-      reference: `docker-archive:${archive}:${tag}`,
-      names: tag.startsWith("@") ? [] : [fullName(parseImageName(tag))],
-    }));
-  } catch (error) {
-    if (!isRefusal(error)) throw error;
+/**
+ * Unpacks the images in an archive of `docker save` or `podman save`, or in an OCI image layout with one image. Returns each with the
+ * full names that it has in the archive. Throws IMAGE_UNAVAILABLE.
+ */
+export async function unpackArchive(
+  file: string,
+  unpacking: Unpacking,
+): Promise<readonly (readonly [ImageRecord, readonly string[]])[]> {
+  const archive = await withoutGzip(await mountableArchive(file, unpacking), unpacking);
+  const tags = await dockerTags(archive, unpacking);
+  if (tags === undefined)
+    return [[await unpackStaged(archive, `oci-archive:${confinedInput}`, unpacking), []]];
+  const images: (readonly [ImageRecord, readonly string[]])[] = [];
+  for (const tag of tags) {
+    const names = tag.startsWith("@") ? [] : [fullName(parseImageName(tag))]; // an untagged image is listed by position, such as @0
+    images.push([await unpackStaged(archive, `docker-archive:${confinedInput}:${tag}`, unpacking), names]);
   }
-  const reference = `oci-archive:${archive}`;
-  await ask("inspect", "--raw", reference).catch((cause: unknown) => {
-    if (!isRefusal(cause)) throw cause;
+  return images;
+}
+
+/** Returns undefined if the archive is not in Docker's format. */
+async function dockerTags(
+  archive: string,
+  { skopeo, scratch, signal }: Unpacking,
+): Promise<readonly string[] | undefined> {
+  const directory = mkdtempSync(join(scratch, "list-"));
+  const args = ["--tmpdir", directory, "list-tags", `docker-archive:${confinedInput}`];
+  try {
+    const listing = await skopeo.run({ args, archive, writes: { directory }, signal });
+    return (
+      z.object({ Tags: z.array(z.string()).nullable() }).parse(JSON.parse(listing.toString())).Tags ??
+      undefined
+    );
+  } catch (error) {
+    if (isWeftError(error, "IMAGE_UNAVAILABLE") && !signal.aborted) return undefined;
+    throw error;
+  }
+}
+
+async function unpackStaged(archive: string, reference: string, unpacking: Unpacking): Promise<ImageRecord> {
+  const { skopeo, scratch, signal } = unpacking;
+  const directory = mkdtempSync(join(scratch, "stage-"));
+  const blobs = join(directory, "blobs");
+  const args = ["--tmpdir", directory, "copy", "--quiet", "--remove-signatures", reference, `dir:${blobs}`];
+  await skopeo.run({ args, archive, writes: { directory }, signal }).catch((cause: unknown) => {
+    if (!isWeftError(cause, "IMAGE_UNAVAILABLE") || signal.aborted) throw cause;
     throw new WeftError(
       "IMAGE_UNAVAILABLE",
-      "it is no archive of docker save or podman save, or it is damaged: for an archive of files, use weft image import",
+      `not a valid image archive (${cause.message}). For an archive of a root file system, use weft image import`,
       { cause },
     );
   });
-  return [{ reference, names: [] }];
+  if (
+    !lstatSync(blobs).isDirectory() ||
+    !readdirSync(blobs, { withFileTypes: true }).every((entry) => entry.isFile())
+  )
+    throw new WeftError("IMAGE_UNAVAILABLE", "the archive contains links that point outside of it");
+  const image = await unpack(unpacking, { reference: `dir:${blobs}` });
+  await removeTree(directory);
+  return image;
 }
 
 /** People compress what `docker save` writes, and Debian's skopeo cannot read that. Returns the path of the plain archive. */

@@ -17,8 +17,9 @@ import {
   parseFlag,
 } from "../api/index.ts";
 import { type Clock, type Id, isWeftError, type Jobs, KeyedLock, shortId, WeftError } from "../core/index.ts";
+import { confinedInput } from "../runtime/index.ts";
 import type { Store } from "../store/index.ts";
-import { imagesIn, plainPath } from "./archives.ts";
+import { mountableArchive, unpackArchive } from "./archives.ts";
 import { findImage, lookUp, pruneImages, putImage, removeImage, type UsersOf } from "./image-catalogue.ts";
 import { type ImageRecord, imageTable, imageView, isTag } from "./image-record.ts";
 import { LayerStore } from "./layer-store.ts";
@@ -219,7 +220,10 @@ export class Images implements ImageOperations {
     const name = newTag(Name);
     return naming(`import ${Path}`, () =>
       this.#changes.add(signal, async (unpacking) => {
-        const image = await unpack(unpacking, { reference: `tarball:${plainPath(Path, unpacking)}` });
+        const image = await unpack(unpacking, {
+          reference: `tarball:${confinedInput}`,
+          archive: await mountableArchive(Path, unpacking),
+        });
         return imageView(await this.#put(image, [name]));
       }),
     );
@@ -228,9 +232,7 @@ export class Images implements ImageOperations {
   loadImages({ Path }: ImageLoad, signal: AbortSignal): Promise<readonly Image[]> {
     return naming(`load ${Path}`, () =>
       this.#changes.add(signal, async (unpacking) => {
-        const loaded: (readonly [ImageRecord, readonly string[]])[] = [];
-        for (const source of await imagesIn(Path, unpacking))
-          loaded.push([await unpack(unpacking, source), source.names]);
+        const loaded = await unpackArchive(Path, unpacking);
         const images = await this.#init.records.transact((transaction) =>
           loaded.map(([image, names]) => putImage(transaction, image, names)),
         );

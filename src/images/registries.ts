@@ -24,6 +24,8 @@ export interface RegistryConfig {
 export interface ImageSource {
   /** With its transport; see containers-transports(5). */
   readonly reference: string;
+  /** The file on the host, if the reference names `confinedInput`. */
+  readonly archive?: string;
   /** Whether the registry may speak plain HTTP, or have any certificate. */
   readonly isInsecure?: boolean;
   readonly login?: Login | undefined;

@@ -1,18 +1,22 @@
-import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { homedir } from "node:os";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import type { Login } from "../api/index.ts";
 import { type Clock, WeftError } from "../core/index.ts";
-import { findProgram, loggedMessage } from "../runtime/index.ts";
+import { ConfinedProcess, findProgram, loggedMessage } from "../runtime/index.ts";
 
 /** One run of skopeo(1). */
 export interface SkopeoCall {
   readonly args: readonly string[];
   readonly login?: Login | undefined;
   readonly input?: string;
-  /** Kills skopeo if it reads and writes next to nothing for this time, in ms. It would wait for a silent server for ever. */
+  /** An archive on the host, which skopeo can read at `confinedInput`. */
+  readonly archive?: string | undefined;
+  /** The only place on the host that skopeo can write to. Default: none. */
+  readonly writes?: "store" | { readonly directory: string };
+  /** Kills skopeo if it reads and writes next to nothing for this long, in ms. Default: five minutes. */
   readonly patienceMs?: number;
   /** Kills skopeo. The call rejects with the signal's reason. */
   readonly signal: AbortSignal;
@@ -21,7 +25,14 @@ export interface SkopeoCall {
 /** The variable that names the settings of skopeo's store. It also marks the processes of this host's skopeo. */
 const settingsVariable = "CONTAINERS_STORAGE_CONF";
 
-/** Runs skopeo with weft's own store. The host's policy, certificates and registries.conf(5) hold. */
+/** Some mirrors fetch a whole layer before they send its first byte. */
+const idleTimeoutMs = 300_000;
+
+const fileCapabilities = ["CHOWN", "DAC_OVERRIDE", "FOWNER"];
+/** skopeo unpacks each layer in a chroot of its own, and restores device files and overlayfs attributes there. */
+const storeCapabilities = [...fileCapabilities, "FSETID", "MKNOD", "SETFCAP", "SYS_ADMIN", "SYS_CHROOT"];
+
+/** Runs skopeo confined, with weft's own store. The host's policy, certificates and registries.conf(5) apply. */
 export class Skopeo {
   readonly #store: string;
   readonly #memory: string;
@@ -37,9 +48,10 @@ export class Skopeo {
   }
 
   /** Returns skopeo's output. Throws RUNTIME_MISSING, and IMAGE_UNAVAILABLE with skopeo's words. */
-  async run({ args, login, input = "", patienceMs, signal: callers }: SkopeoCall): Promise<Buffer> {
+  async run(call: SkopeoCall): Promise<Buffer> {
+    const { login, input = "", patienceMs = idleTimeoutMs } = call;
     const over = new AbortController();
-    const signal = AbortSignal.any([callers, over.signal]);
+    const signal = AbortSignal.any([call.signal, over.signal]);
     signal.throwIfAborted();
     const program = findProgram("skopeo");
     if (program === undefined)
@@ -48,47 +60,60 @@ export class Skopeo {
         "weft needs skopeo for images: install it, on Debian by `apt-get install skopeo`",
       );
     const folder = this.#prepare(login);
-    const child = spawn(program, args, {
-      cwd: "/",
-      detached: true, // other processes unpack the layers, and a kill has to reach them too
-      env: {
-        ...process.env,
-        [settingsVariable]: this.#settings,
-        REGISTRY_AUTH_FILE: join(folder, "auth.json"),
-      },
-    });
-    const kill = () => child.pid !== undefined && killProcess(-child.pid);
-    signal.addEventListener("abort", kill);
-    if (patienceMs !== undefined && child.pid !== undefined)
-      this.#watchProgress(child.pid, patienceMs, signal).catch((error: unknown) => over.abort(error));
     try {
+      const skopeo = this.#start(program, call, folder);
+      const child = skopeo.runtime;
+      signal.addEventListener("abort", () => skopeo.kill(), { once: true });
+      this.#watchProgress(skopeo, patienceMs, signal).catch((error: unknown) => over.abort(error));
       child.stdin.on("error", () => {}).end(input); // the exit status tells why skopeo has not read its input
-      const [output, log, [status, killedBy]] = await Promise.all([
+      const [output, log, [status]] = await Promise.all([
         buffer(child.stdout),
         text(child.stderr),
         once(child, "close"),
       ]);
       signal.throwIfAborted();
       if (status === 0) return output;
-      if (killedBy !== null) kill();
-      const reason = killedBy === null ? loggedMessage(log) : `skopeo was ended by ${killedBy}`;
+      const reason = status === null || status > 128 ? "skopeo was killed" : loggedMessage(log);
       throw new WeftError("IMAGE_UNAVAILABLE", reason.slice(-longestReason));
     } finally {
-      signal.removeEventListener("abort", kill);
       over.abort();
       rmSync(folder, { recursive: true, force: true });
     }
   }
 
+  #start(binary: string, { args, archive, writes }: SkopeoCall, folder: string): ConfinedProcess {
+    const { SSL_CERT_FILE = "", SSL_CERT_DIR = "", CONTAINERS_REGISTRIES_CONF = "" } = process.env;
+    const userSettings = [join(homedir(), ".config/containers"), CONTAINERS_REGISTRIES_CONF];
+    const credentials = join(folder, "credentials");
+    // skopeo login saves the credentials that it has checked.
+    const writable =
+      writes === "store" ? [this.#store, join(this.#memory, "state")] : [writes?.directory ?? credentials];
+    const confinement = {
+      binary,
+      args,
+      environment: {
+        ...process.env,
+        [settingsVariable]: this.#settings,
+        REGISTRY_AUTH_FILE: join(credentials, "auth.json"),
+      },
+      readable: [...userSettings, SSL_CERT_FILE, ...SSL_CERT_DIR.split(":"), this.#settings, credentials],
+      writable,
+      inputFile: archive,
+      capabilities: writes === "store" ? storeCapabilities : fileCapabilities,
+    };
+    return new ConfinedProcess(confinement, join(folder, "bundle"));
+  }
+
   /** Rejects with IMAGE_UNAVAILABLE when a process has made no progress for `patienceMs`, and when the signal fires. */
-  async #watchProgress(pid: number, patienceMs: number, signal: AbortSignal): Promise<never> {
+  async #watchProgress(skopeo: ConfinedProcess, patienceMs: number, signal: AbortSignal): Promise<never> {
     for (let idleLooks = 0, before = 0; idleLooks < looksPerPatience; ) {
       await this.#clock.sleep(patienceMs / looksPerPatience, signal);
-      const now = bytesMovedBy(pid);
+      const { pid } = skopeo;
+      const now = pid === undefined ? 0 : bytesMovedBy(pid);
       idleLooks = now !== undefined && now - before < idleBytes ? idleLooks + 1 : 0;
       before = now ?? 0;
     }
-    throw new WeftError("IMAGE_UNAVAILABLE", `the registry has sent nothing for ${patienceMs / 1000} s`);
+    throw new WeftError("IMAGE_UNAVAILABLE", `no data has arrived for ${patienceMs / 1000} s`);
   }
 
   /** Kills the processes of skopeo that have outlived an earlier daemon, and waits for their end. They would go on writing to the store. */
@@ -105,9 +130,9 @@ export class Skopeo {
     rmSync(this.#memory, { recursive: true, force: true });
   }
 
-  /** Returns a new folder for the login of one call. */
+  /** Returns a new folder for one call, with its credentials. */
   #prepare(login: Login | undefined): string {
-    mkdirSync(this.#memory, { recursive: true, mode: 0o700 });
+    mkdirSync(join(this.#memory, "state"), { recursive: true, mode: 0o700 });
     // containers-storage.conf(5). The host's own file may name another driver, or further stores.
     const settings = [
       "[storage]",
@@ -121,10 +146,11 @@ export class Skopeo {
     ];
     if (!readdirSync(this.#memory).includes("storage.conf"))
       writeFileSync(this.#settings, `${settings.join("\n")}\n`);
-    const folder = mkdtempSync(join(this.#memory, "login-"));
+    const folder = mkdtempSync(join(this.#memory, "call-"));
+    mkdirSync(join(folder, "credentials"));
     const auth = login && Buffer.from(`${login.Username}:${login.Password}`).toString("base64");
     writeFileSync(
-      join(folder, "auth.json"),
+      join(folder, "credentials/auth.json"),
       JSON.stringify({ auths: login ? { [login.Registry]: { auth } } : {} }),
     );
     return folder;

@@ -21,8 +21,6 @@ export interface Unpacking {
 const largestConfiguration = 1024 * 1024;
 /** The options of one mount can name so many layers. Docker builds at most 127. */
 const mostLayers = 160;
-/** How long a download may stand still, in ms. Some mirrors fetch a whole layer before they send its first byte. */
-const layerWithinMs = 300_000;
 
 /**
  * Lets skopeo copy an image into the store, and checks it. Returns its record without names. The layers stay only if the caller writes
@@ -30,7 +28,7 @@ const layerWithinMs = 300_000;
  */
 export async function unpack(
   { skopeo, store, scratch, signal }: Unpacking,
-  { reference, isInsecure, login }: ImageSource,
+  { reference, archive, isInsecure, login }: ImageSource,
 ): Promise<ImageRecord> {
   const name = `localhost/weft:${randomUUID()}`;
   const target = `containers-storage:${name}`;
@@ -42,9 +40,9 @@ export async function unpack(
     "--remove-signatures",
     ...tlsOptions("src-", isInsecure),
   ];
-  const patience = reference.startsWith("docker://") && { patienceMs: layerWithinMs };
-  await skopeo.run({ args: [...copy, reference, target], login, signal, ...patience });
-  const text = await skopeo.run({ args: ["inspect", "--config", "--raw", target], signal });
+
+  await skopeo.run({ args: [...copy, reference, target], archive, writes: "store", login, signal });
+  const text = await skopeo.run({ args: ["inspect", "--config", "--raw", target], writes: "store", signal });
   const { created, architecture, os, rootfs, config } = parseConfiguration(text);
   const { id, layers } = store.imageCalled(name);
   if (os !== "linux" && os !== "") throw unusable(`it is for ${os.slice(0, 20)}, and not for Linux`);
@@ -73,7 +71,10 @@ function parseConfiguration(text: Buffer) {
   }
   const { data, error } = ImageConfiguration.safeParse(content);
   if (data !== undefined) return data;
-  throw unusable(`its configuration has an invalid field ${error.issues[0]?.path.slice(0, 2).join(".")}`);
+  const [issue] = error.issues;
+  throw unusable(
+    `its configuration has an invalid field ${issue?.path.slice(0, 2).join(".")}: ${issue?.message}`,
+  );
 }
 
 function unusable(why: string): WeftError {

@@ -7,6 +7,7 @@ export { execAttached } from "./attached-exec.ts";
 export { defaultCapabilities } from "./capabilities.ts";
 export { cgroupProblem } from "./cgroups.ts";
 export { CommandStreams, resizeTerminal } from "./command-streams.ts";
+export { ConfinedProcess, confinedInput } from "./confined-process.ts";
 export type { Container, EndOptions } from "./container.ts";
 export type {
   CapabilityInit,

@@ -18,7 +18,7 @@ const usualFolders = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bi
 
 /** Finds the programs that run containers. Throws RUNTIME_MISSING with the names of the missing packages. */
 export function findPrograms(): Programs {
-  const runtime = runtimes.map(findProgram).find((path) => path !== undefined);
+  const runtime = installedRuntime();
   const monitor = findProgram("conmon");
   if (runtime !== undefined && monitor !== undefined) return { runtime, monitor };
   const missing = [runtime === undefined && "runc", monitor === undefined && "conmon"].filter(Boolean);
@@ -26,6 +26,15 @@ export function findPrograms(): Programs {
     "RUNTIME_MISSING",
     `cannot run commands without ${missing.join(" and ")}: install them, on Debian by \`apt-get install ${missing.join(" ")}\``,
   );
+}
+
+/** Returns the path of the OCI runtime. Throws RUNTIME_MISSING. */
+export function findRuntime(): string {
+  return installedRuntime() ?? findPrograms().runtime;
+}
+
+function installedRuntime(): string | undefined {
+  return runtimes.map(findProgram).find((path) => path !== undefined);
 }
 
 /** Returns the path of a program, or undefined when it is not installed. */

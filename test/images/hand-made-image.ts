@@ -126,13 +126,14 @@ export function listOf(images: Readonly<Record<string, HandMadeImage>>): HandMad
   return { id: images[hostArchitecture]?.id ?? "", digest: digestOf(list), blobs };
 }
 
-/** Returns an image as an archive with an OCI image layout. */
-export function archiveOf({ digest, blobs }: HandMadeImage): Buffer {
+/** Returns an image as an archive with an OCI image layout, followed by `extra` entries. */
+export function archiveOf({ digest, blobs }: HandMadeImage, extra: readonly Entry[] = []): Buffer {
   const manifests = [{ mediaType: `${ociType}.manifest.v1+json`, digest, size: blobs.get(digest)?.length }];
   return tarOf([
     { name: "oci-layout", content: '{"imageLayoutVersion":"1.0.0"}' },
     { name: "index.json", content: JSON.stringify({ schemaVersion: 2, manifests }) },
     ...["blobs/", "blobs/sha256/"].map((name) => ({ name })),
     ...Array.from(blobs, ([name, content]) => ({ name: `blobs/${name.replace(":", "/")}`, content })),
+    ...extra,
   ]);
 }

@@ -144,7 +144,7 @@ test("a registry that goes silent ends the pull, and a mirror's fault is named a
       const image = imageOf([base, large]);
       const name = silent.push("library/app:1", image);
       silent.stalled = blobOf(large);
-      await assert.rejects(scene.pull(name), /the registry has sent nothing for 300 s$/);
+      await assert.rejects(scene.pull(name), /no data has arrived for 300 s$/);
 
       silent.stalled = "1";
       scene.registry.push("library/app:1", image);
@@ -152,7 +152,7 @@ test("a registry that goes silent ends the pull, and a mirror's fault is named a
       assert.equal((await scene.pull("app:1")).id, image.id);
       assert.deepEqual(
         scene.jobs.failing().map(({ name, error }) => `${name}: ${messageOf(error)}`),
-        [`registry mirror http://${silent.host}: the registry has sent nothing for 45 s`],
+        [`registry mirror http://${silent.host}: no data has arrived for 45 s`],
       );
       silent.stalled = undefined;
       await scene.pull("app:1");
@@ -280,7 +280,7 @@ test("a new daemon ends the pull of a dead one, and forgets the images whose lay
       { skopeo, store, scratch: store.beginChange(), clock: systemClock, signal: scene.signal },
       { reference: `docker://${registry.push("slow:1", imageOf([base, large]))}`, isInsecure: true },
     );
-    const killed = assert.rejects(pull, /ended by SIGKILL/);
+    const killed = assert.rejects(pull, /skopeo was killed/);
     await until("the first layer is unpacked", () => scene.layers().length === 2);
     rmSync(scene.images.layersOf(lost.id)[0] ?? "", { recursive: true });
     await scene.open().restore();
@@ -309,7 +309,7 @@ test("archives become images: a root folder, the images of docker save, and an O
     writeFileSync(Path, "no archive");
     await assert.rejects(
       images.loadImages({ Path }, signal),
-      /cannot load .*odd: name: it is no archive of docker save/,
+      /cannot load .*odd: name: not a valid image archive/,
     );
     await assert.rejects(images.importImage({ Path: "/no/file", Name: "x" }, signal), /no such file/);
     await assert.rejects(images.importImage({ Path, Name: `x@${image.digest}` }, signal), {

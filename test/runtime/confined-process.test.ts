@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { ConfinedProcess } from "../../src/runtime/index.ts";
+
+function confine(t: TestContext, script: string) {
+  const directory = mkdtempSync(join(tmpdir(), "weft-confined-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const at = (name: string) => join(directory, name);
+  for (const name of ["ro", "rw", "hidden"]) mkdirSync(at(name));
+  writeFileSync(at("input"), "");
+  const confinement = {
+    binary: "/bin/sh",
+    args: ["-c", `cd ${directory}; ${script}`],
+    environment: {},
+    readable: [at("ro")],
+    writable: [at("rw")],
+    inputFile: at("input"),
+    capabilities: ["DAC_OVERRIDE"],
+  };
+  const confined = new ConfinedProcess(confinement, at("bundle"));
+  confined.runtime.stdin.end();
+  return {
+    confined,
+    at,
+    ended: Promise.all([text(confined.runtime.stdout), once(confined.runtime, "close")]),
+  };
+}
+
+test("a confined process sees and writes only what it was given", async (t) => {
+  const paths = `rw ro hidden /input / /etc /usr /proc/sys/kernel/core_pattern /proc/${process.pid}/root /sys`;
+  const [output] = await confine(
+    t,
+    `for p in ${paths}; do if [ -w $p ]; then echo write $p; elif [ ! -e $p ]; then echo no $p; fi; done`,
+  ).ended;
+  assert.equal(output, `write rw\nno hidden\nno /proc/${process.pid}/root\nno /sys\n`);
+});
+
+test("a kill before the start still stops the process and removes its container", async (t) => {
+  const { confined, at, ended } = confine(t, "sleep 1000 & wait");
+  confined.kill();
+  assert.deepEqual(await ended, ["", [137, null]]);
+  assert.deepEqual(readdirSync(at("bundle/state")), []);
+});
