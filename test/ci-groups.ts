@@ -32,6 +32,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/cluster/podman.full.test.ts",
     "test/cluster/podman5-services.full.test.ts",
     "test/e2e/daemon/cni.full.test.ts",
+    "test/e2e/daemon/confinement.full.test.ts",
     "test/e2e/other-firewalls.full.test.ts",
   ],
   /** One host, with real packets and attackers. */
@@ -64,7 +65,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/readme/readme.full.test.ts",
     "test/ui/page/looks.full.test.ts",
   ],
-  /** IPsec, WireGuard, VLANs and ipvlan. These run in a virtual machine if the machine's kernel lacks a feature. */
+  /** IPsec, WireGuard, VLANs, ipvlan and AppArmor. These run in a virtual machine if the machine's kernel lacks a feature. */
   kernel: [
     "test/e2e/encrypted-guard.test.ts",
     "test/facts/all-features.test.ts",
@@ -73,5 +74,6 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/kernel/linux/link-kinds.test.ts",
     "test/kernel/linux/wireguard.test.ts",
     "test/reconciler/encrypted-overlay.test.ts",
+    "test/runtime/apparmor.test.ts",
   ],
 };
