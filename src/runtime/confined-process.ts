@@ -98,7 +98,7 @@ function configOf(confinement: Confinement, id: string) {
     mounts: [
       { destination: "/proc", type: "proc", source: "proc", options: ["ro", "nosuid", "nodev", "noexec"] },
       ...["/dev", "/tmp", "/var/tmp"].map((target) => tmpfs(target, ["nosuid", "size=16m"])),
-      ...Array.from(visible, (one) => bind(one, one, readOnlyOptions())),
+      ...Array.from(visible, (one) => bind(one, one, readOnlyOptions(one))),
       ...writable.map((one) => bind(one, one, [])),
       ...(inputFile === undefined ? [] : [bind(inputFile, confinedInput, ["ro"])]),
     ],

@@ -268,17 +268,14 @@ function ociMount(mount: MountInit): OciMount {
     return tmpfs(mount.target, ["nosuid", "nodev", "noexec", ...(mount.options ?? [])]);
   const propagation = mount.type === "bind" ? mount.propagation : undefined;
   // The launcher gives each volume a source. Only a check sees one without.
-  return bind(
-    mount.source ?? "",
-    mount.target,
-    mount.readOnly === true ? readOnlyOptions() : [],
-    propagation,
-  );
+  const source = mount.source ?? "";
+  return bind(source, mount.target, mount.readOnly === true ? readOnlyOptions(source) : [], propagation);
 }
 
 /** Returns the options of a read-only bind mount. Since Linux 5.12, they also cover the mounts below it (mount_setattr(2)). */
-export function readOnlyOptions(): readonly string[] {
-  return isKernelSince("5.12") ? ["ro", "rro"] : ["ro"];
+export function readOnlyOptions(source: string): readonly string[] {
+  const isDirectory = existsSync(`${source}/.`); // crun 1.8 rejects rro for a file
+  return isDirectory && isKernelSince("5.12") ? ["ro", "rro"] : ["ro"];
 }
 
 /** Returns a recursive bind mount. */

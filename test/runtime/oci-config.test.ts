@@ -201,6 +201,10 @@ suite("the mounts of a container", () => {
     const optionsOf = (mount: MountInit) =>
       configOf({ mounts: [mount] }).mounts.find(({ destination }) => destination === mount.target)?.options;
     assert.deepEqual(optionsOf(bind("/data")), ["rbind", "rprivate"]);
+    assert.equal(
+      optionsOf({ type: "bind", source: "/etc/passwd", target: "/data", readOnly: true })?.at(-1),
+      "ro",
+    );
     assert.deepEqual(optionsOf({ type: "bind", source: "/", target: "/data", readOnly: true }), [
       "rbind",
       "rprivate",
