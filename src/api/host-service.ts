@@ -28,6 +28,7 @@ import type {
   ImageRemoval,
   Info,
   JoinToken,
+  JoinTokenOptions,
   Login,
   Network,
   NetworkConnect,
@@ -239,8 +240,8 @@ export interface ClusterOperations {
   leave(options: { readonly force: boolean }): Promise<void>;
   inspect(): Promise<Cluster>;
   update(request: ClusterUpdate): Promise<void>;
-  /** Returns what a host needs to join with this role. With `rotate`, first replaces the token; the old one is refused. */
-  joinToken(role: NodeRole, options: { readonly rotate: boolean }): Promise<JoinToken>;
+  /** Returns what a host needs to join with this role. */
+  joinToken(role: NodeRole, options: JoinTokenOptions): Promise<JoinToken>;
 
   /** Describes the keys by which the nodes encrypt what they send to each other. */
   keys(): Promise<ClusterKeys>;

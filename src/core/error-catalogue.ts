@@ -216,7 +216,7 @@ export const errorCatalogue = {
   ),
   JOIN_TOKEN_REFUSED: entry(
     "Forbidden",
-    "The cluster does not have this join token. It may have been replaced. Ask a manager for the current one.",
+    "The join token is unknown, revoked, expired or already used. Get a new one from a manager.",
   ),
   IMAGE_NOT_FOUND: entry("NotFound", "The host has no image with this name or id. Pull it first."),
   IMAGE_IN_USE: entry("Conflict", "A sandbox has this image. Remove the sandbox first."),

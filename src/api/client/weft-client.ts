@@ -315,8 +315,10 @@ export class WeftClient extends BaseClient {
   /** Returns the token by which hosts join the cluster. */
   readonly joinToken = (query: {
     readonly role: api.NodeRole;
-    /** Replace the token first. The cluster then refuses the old one. */
+    /** First replace the role's reusable token and revoke its single-use tokens. */
     readonly rotate?: boolean | undefined;
+    /** Issue a single-use token that expires after this many seconds. */
+    readonly ttl?: number | undefined;
   }): Promise<api.JoinToken> => this.json("POST", "/v1/cluster/join-token", { query });
   /** Describes the keys by which the nodes encrypt what they send to each other. */
   readonly clusterKeys = (): Promise<api.ClusterKeys> => this.json("GET", "/v1/cluster/keys");

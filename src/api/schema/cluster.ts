@@ -168,6 +168,8 @@ export type NodeRole = z.infer<typeof NodeRole>;
 /** What a host needs to join a cluster. Both fields are those of {@link ClusterJoin}. */
 export const JoinToken = z.strictObject({ Token: z.string(), Manager: z.string() }).meta({ id: "JoinToken" });
 export type JoinToken = z.infer<typeof JoinToken>;
+/** `rotate` first revokes the role's tokens. `ttl`, in seconds, requests a single-use token. */
+export type JoinTokenOptions = { readonly rotate: boolean; readonly ttl?: number | undefined };
 
 /** The keys by which the nodes of a cluster encrypt what they send to each other. */
 export const ClusterKeys = z

@@ -152,7 +152,7 @@ async function requireWireguard(manager: WeftClient, address: SshAddress): Promi
   );
 }
 
-/** The token goes from one API to the other, so it is in no command line and in no file. Returns the new node's id. */
+/** Joins with a single-use token, which never appears in a command line or a file. Returns the new node's id. */
 async function join(
   context: CliContext,
   daemon: WeftClient,
@@ -160,11 +160,11 @@ async function join(
   role: NodeRole,
   { advertiseAddr, wireguardPort }: AddOptions,
 ): Promise<string> {
-  const invitation = await context.client.joinToken({ role });
   // Hosts join at a manager's address, before they have WireGuard. The cluster finds a worker's address by itself.
   const isSought = role === "manager" && (await context.client.cluster()).WireguardSubnet !== undefined;
   const AdvertiseAddr =
     advertiseAddr ?? (isSought ? await reachedAddress(address, context.environment) : undefined);
+  const invitation = await context.client.joinToken({ role, ttl: 5 * 60 });
   const { NodeId, Warnings = [] } = await daemon.joinCluster({
     ...invitation,
     AdvertiseAddr,

@@ -61,11 +61,14 @@ export async function createCa(cluster: Id, clock: Clock): Promise<CertificateAu
   return { certificate: certificate.toString("pem"), key: pemOf(keys.privateKey) };
 }
 
+/** A private key and its signing request, both in PEM. */
+export type KeyRequest = { readonly key: string; readonly request: string };
+
 /**
  * Creates a private key for a node, and the signing request that the node sends to a manager. The key never leaves the
  * node. Both are PEM texts.
  */
-export async function createSigningRequest(): Promise<{ readonly key: string; readonly request: string }> {
+export async function createSigningRequest(): Promise<KeyRequest> {
   const x509 = await loadX509();
   const keys = await newKeys();
   const request = await x509.Pkcs10CertificateRequestGenerator.create({ keys, signingAlgorithm: algorithm });

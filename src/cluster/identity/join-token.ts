@@ -10,6 +10,8 @@ export interface JoinToken {
   readonly dataPort: number;
   /** Whether the nodes talk by WireGuard. A node then joins with a public key. */
   readonly usesWireguard: boolean;
+  /** Whether the token expires and admits only one node. */
+  readonly isSingleUse: boolean;
   /** Proves to a manager that a node may join. */
   readonly secret: string;
 }
@@ -23,6 +25,11 @@ export function createJoinToken(ca: string, dataPort: number, random: Random, us
   return `WEFT-1-${digestOf(ca)}-${port}-${base36(random.bytes(16), 25)}${usesWireguard ? "-wg" : ""}`;
 }
 
+/** Returns a single-use token for the same cluster as a reusable token, with an unrelated secret. */
+export function createSingleUseToken(reusable: string, random: Random): string {
+  return reusable.replace(/[0-9a-z]{25}(?=(-wg)?$)/, `${base36(random.bytes(16), 25)}-once`);
+}
+
 /** Parses a join token. Throws INVALID_JOIN_TOKEN, without the secret in the message. */
 export function parseJoinToken(text: string): JoinToken {
   const [, version, rest = ""] = /^WEFT-(\d+)-(.*)$/s.exec(text) ?? [];
@@ -33,14 +40,15 @@ export function parseJoinToken(text: string): JoinToken {
       "INVALID_JOIN_TOKEN",
       `the join token has version ${version}: update weft on this node`,
     );
-  const [, caDigest, port, secret, suffix] =
-    /^([0-9a-z]{50})-([0-9]{5})-([0-9a-z]{25})(-wg)?$/.exec(rest) ?? [];
+  const [, caDigest, port, secret, once, wg] =
+    /^([0-9a-z]{50})-([0-9]{5})-([0-9a-z]{25})(-once)?(-wg)?$/.exec(rest) ?? [];
+  const length = (text.endsWith("-wg") ? 92 : 89) + (text.includes("-once") ? 5 : 0);
   if (caDigest === undefined || secret === undefined)
     throw new WeftError(
       "INVALID_JOIN_TOKEN",
-      `invalid join token: it has ${text.length} characters instead of ${text.endsWith("-wg") ? 92 : 89}, or one is wrong: copy it again`,
+      `invalid join token: it has ${text.length} characters instead of ${length}, or one is wrong: copy it again`,
     );
-  return { caDigest, dataPort: Number(port), usesWireguard: suffix !== undefined, secret };
+  return { caDigest, dataPort: Number(port), usesWireguard: Boolean(wg), isSingleUse: Boolean(once), secret };
 }
 
 /**

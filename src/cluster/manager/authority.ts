@@ -2,7 +2,7 @@ import { type Clock, type Id, newId, type Random, WeftError } from "../../core/i
 import type { Store } from "../../store/index.ts";
 import type { ManagerParts } from "../feature.ts";
 import { caLifetime, keyOf, type NodeIdentity, type Role, signRequest } from "../identity/certificates.ts";
-import { roleOfToken } from "../identity/join-token.ts";
+import { createSingleUseToken, parseJoinToken, roleOfToken } from "../identity/join-token.ts";
 import type { Peer } from "../identity/tls.ts";
 import type { Joined, JoinRequest, Renewed } from "../protocol.ts";
 import { type ClusterRecord, clusterIn, clusterTable, fabricIn, settingsKey } from "./cluster-records.ts";
@@ -10,6 +10,7 @@ import { contestKey, isRival, isUsedElsewhere, recordKey, recordUse } from "./no
 import { addNode, nodeOf } from "./nodes.ts";
 import { votersAmong } from "./records.ts";
 import { certificatesOf, newTokens } from "./rotation.ts";
+import { consumeToken, findToken, singleUseTokenTable, tokenKey } from "./single-use-tokens.ts";
 
 /** A manager as the cluster's certificate authority. It lets nodes join by their tokens, and signs their certificates. */
 export class Authority {
@@ -28,12 +29,22 @@ export class Authority {
     return certificatesOf(this.#cluster.cas).keys.join("\n");
   }
 
-  /** Returns the token by which nodes join with this role. */
+  /** Returns the reusable join token of a role. */
   joinToken(role: Role): string {
     return this.#cluster.tokens[role];
   }
 
-  /** Replaces a join token. The old one is refused from now on; nodes that have joined stay. */
+  /** Issues a single-use join token. */
+  issueToken(role: Role, ttlMs: number): Promise<string> {
+    return this.#store.transact((transaction) => {
+      const token = createSingleUseToken(clusterIn(transaction).tokens[role], this.#random);
+      const expires = this.#clock.now() + ttlMs;
+      singleUseTokenTable.put(transaction, tokenKey(transaction, role, token), { expires });
+      return token;
+    });
+  }
+
+  /** Replaces a role's reusable token, which also revokes its single-use tokens. Existing nodes are unaffected. */
   async rotateToken(role: Role): Promise<string> {
     const token = newTokens(this.#cluster.cas, fabricIn(this.#store), this.#random)[role];
     await this.#store.transact((transaction) => {
@@ -48,6 +59,7 @@ export class Authority {
 
   /** Returns the role that a join token gives. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REFUSED. */
   roleOfToken(token: string): Role {
+    if (parseJoinToken(token).isSingleUse) return findToken(this.#store, token, this.#clock.now()).role;
     return roleOfToken(token, this.#cluster.tokens);
   }
 
@@ -55,12 +67,16 @@ export class Authority {
   async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<Joined> {
     const identity = { id: newId(this.#random), role: this.roleOfToken(token) };
     const { Certificate, certified } = await this.#certify(identity, SigningRequest, source);
-    await this.#store.transact((transaction) => {
-      roleOfToken(token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
+    const response = { Cluster: this.#cluster.id, Node: identity.id, Certificate };
+    return this.#store.transact((transaction) => {
+      if (parseJoinToken(token).isSingleUse) {
+        const original = consumeToken(transaction, token, response, this.#clock.now());
+        if (original !== undefined) return original;
+      } else roleOfToken(token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
       addNode(transaction, identity, Node, source, this.#clock);
       recordKey(transaction, identity.id, certified);
+      return response;
     });
-    return { Cluster: this.#cluster.id, Node: identity.id, Certificate };
   }
 
   /**

@@ -21,6 +21,7 @@ import { openKeys } from "./node-keys.ts";
 import { notHeardYet, silenceTable, statusOf, statusTables } from "./node-status.ts";
 import { nodeOf, removeNode } from "./nodes.ts";
 import { type NodeRecord, networkTable, nodeTable, removedManagerTable } from "./records.ts";
+import { singleUseTokenTable } from "./single-use-tokens.ts";
 
 /** A backup has lines of JSON: this head, and then pieces of the entries. Each line is a member of the gzip file (RFC 1952 §2.2). */
 const Head = z.object({ format: z.literal("weft cluster 3"), entries: z.int() });
@@ -136,6 +137,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
         silenceTable.put(transaction, node.id, status.state === "down" ? status : notHeardYet);
     }
     removedManagerTable.delete(transaction, manager);
+    singleUseTokenTable.deleteAll(transaction); // they may have been used since the backup
     // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.
     for (const network of networkTable.list(transaction)) {
       networkTable.put(transaction, network.id, { ...network, recalls: now });

@@ -9,9 +9,10 @@ import { clusterTable, fabricTable, leaderTable } from "./cluster-records.ts";
 import { nodeKeysTable } from "./node-keys.ts";
 import { statusTables } from "./node-status.ts";
 import { networkTable, nodeTable, removedManagerTable, retiredTable } from "./records.ts";
+import { singleUseTokenTable } from "./single-use-tokens.ts";
 
 const ownTables: readonly AnyTable[] = [
-  ...[clusterTable, fabricTable, leaderTable],
+  ...[clusterTable, fabricTable, leaderTable, singleUseTokenTable],
   ...[nodeTable, removedManagerTable, nodeKeysTable, speakerTable, seenTable, ...statusTables],
   ...[networkTable, retiredTable, ...addressTables, ...pluginTables],
   ...[broadcastTable, questionTable],

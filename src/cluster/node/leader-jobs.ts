@@ -5,6 +5,7 @@ import { keepMembers } from "../etcd/members.ts";
 import type { LeaderJob } from "../feature.ts";
 import { leaderOf, leaderTable, settingsKey } from "../manager/cluster-records.ts";
 import type { Manager } from "../manager/manager.ts";
+import { removeExpiredTokens } from "../manager/single-use-tokens.ts";
 import { pluginJob } from "../plugins/plugin-jobs.ts";
 import { endpointJobs } from "../wireguard/seen-endpoints.ts";
 import type { WireguardPeers } from "../wireguard/wireguard-peers.ts";
@@ -75,6 +76,7 @@ function ownJobs(manager: Manager, { records, etcd, isAlive }: LeaderParts): rea
     { name: "record of the leader", pauseMs: checkKeysEveryMs, run: announce },
     { name: "keys", pauseMs: checkKeysEveryMs, run: turnKeys },
     { name: "CA", pauseMs: checkKeysEveryMs, run: () => manager.rotation.turnCa() },
+    { name: "tokens", pauseMs: 60_000, run: () => removeExpiredTokens(manager.store, manager.clock.now()) },
     // etcd refuses steps for some seconds after each change of its members, and a user waits for them.
     { name: "members of etcd", pauseMs: checkMembersEveryMs, longestPauseMs: 1000, run: followRoles },
   ];

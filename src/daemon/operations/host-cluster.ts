@@ -11,6 +11,7 @@ import type {
   ClusterUpdate,
   Filters,
   JoinToken,
+  JoinTokenOptions,
   Node,
   NodeUpdate,
 } from "../../api/index.ts";
@@ -182,9 +183,12 @@ export class HostCluster implements ClusterOperations {
     );
   }
 
-  async joinToken(role: NodeRole, { rotate }: { readonly rotate: boolean }): Promise<JoinToken> {
+  async joinToken(role: NodeRole, { rotate, ttl }: JoinTokenOptions): Promise<JoinToken> {
     const { manager, member } = this.#node;
-    const Token = rotate ? await manager.authority.rotateToken(role) : manager.authority.joinToken(role);
+    if (rotate) await manager.authority.rotateToken(role);
+    const Token = ttl
+      ? await manager.authority.issueToken(role, ttl * 1000)
+      : manager.authority.joinToken(role);
     const own = manager.nodes().find(({ id }) => id === member?.node);
     const address = own && advertisedAddressOf(own);
     const host = address?.includes(":") ? `[${address}]` : address;

@@ -79,7 +79,10 @@ const noCluster = () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "no"));
 
 test("a new host is checked, gets weft, and joins with a token that is in no script", async (t) => {
   const { stdout, stderr, scripts, changes, calls } = await add(t, `${deb} --advertise-addr eth1`);
-  assert.deepEqual(calls.find(([name]) => name === "joinToken")?.[1], "worker");
+  assert.deepEqual(calls.find(([name]) => name === "joinToken")?.slice(1), [
+    "worker",
+    { rotate: false, ttl: 300 },
+  ]);
   assert.match(scripts.get("install weft") ?? "", /^umask 077; exec 9>.*\n *flock/);
   assert.match(stderr, /^east: inspecting.*copying.*checking.*installing weft 2\.0\.0.*starting.*joining/s);
   assert.match(stdout, /^east is node \w+ \(\w+\), a manager at 192\.0\.2\.1\.\n$/);

@@ -4,6 +4,7 @@ import type { Upgrade } from "../../../src/api/index.ts";
 import {
   clientTls,
   createSigningRequest,
+  type KeyRequest,
   type NodeCredentials,
 } from "../../../src/cluster/identity/index.ts";
 import type { NodeSession } from "../../../src/cluster/manager/node-session.ts";
@@ -50,8 +51,13 @@ export function memoryConnection(call: Call): ManagerConnection {
 }
 
 /** Lets a node join a cluster in memory, as joinCluster() does. */
-export async function joinInMemory(call: Call, token: string, Node: NodeFacts): Promise<Admission> {
-  const { key, request: SigningRequest } = await createSigningRequest();
+export async function joinInMemory(
+  call: Call,
+  token: string,
+  Node: NodeFacts,
+  signing?: KeyRequest,
+): Promise<Admission> {
+  const { key, request: SigningRequest } = signing ?? (await createSigningRequest());
   const joined = await request<Joined>(call, {
     ...managerRoutes.join,
     token,

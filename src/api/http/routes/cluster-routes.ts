@@ -70,10 +70,13 @@ export const clusterRoutes: readonly AnyRoute[] = [
     summary: "Returns the token by which hosts join the cluster.",
     query: z.strictObject({
       role: NodeRole,
-      rotate: flag("Replace the token first. The cluster then refuses the old one."),
+      rotate: flag("First replace the role's reusable token and revoke its single-use tokens."),
+      ttl: z.coerce.number().int().min(1).max(86_400, "must be at most 24 hours").optional().meta({
+        description: "Issue a single-use token that expires after this many seconds.",
+      }),
     }),
     answer: { kind: "json", status: 200, schema: JoinToken },
-    run: ({ cluster }, { query: { role, rotate } }) => cluster.joinToken(role, { rotate }),
+    run: ({ cluster }, { query: { role, ...options } }) => cluster.joinToken(role, options),
   }),
   route({
     method: "GET",
