@@ -148,6 +148,24 @@ export class CliContext {
     return ["y", "yes"].includes((await this.readLine()).toLowerCase());
   }
 
+  /** Reads a line from the terminal, by default without echo. Throws UsageError with `advice` if there is no terminal. */
+  async prompt(label: string, advice: string, { isHidden = true } = {}): Promise<string> {
+    const { stdin, stderr, terminals } = this.environment;
+    if (!terminals().stdin) throw new UsageError(`cannot prompt without a terminal: ${advice}`);
+    const { createInterface } = await import("node:readline"); // few commands need it
+    // readline turns the terminal's echo off, and writes the typed text to its output.
+    const output = new Writable({ write: (_chunk, _encoding, done) => done() });
+    const lines = createInterface({ input: stdin, output, terminal: isHidden });
+    stderr.write(label);
+    try {
+      for await (const line of lines) return line;
+      throw new ExitError(1, "canceled");
+    } finally {
+      lines.close();
+      if (isHidden) stderr.write("\n");
+    }
+  }
+
   /** Reads one line from standard input, without spaces at its ends. Empty at the end of the input. */
   async readLine(): Promise<string> {
     const { createInterface } = await import("node:readline"); // few commands need it

@@ -7,12 +7,14 @@ import { repositoryFolder } from "../fixture-file.ts";
 import { weftProgram } from "./weft-program.ts";
 
 for (const bundle of ["program.cjs", "plugins.cjs"])
-  test(`${bundle} contains neither zod, hono nor the routes, which would slow each start`, () => {
+  test(`${bundle} contains neither zod, hono, age nor the routes, which would slow each start`, () => {
     const map = readFileSync(join(repositoryFolder(), "dist/bundle", `${bundle}.map`), "utf8");
     const sources: readonly string[] = JSON.parse(map).sources; // a source map lists the bundled files
     assert.ok(sources.some((file) => file.endsWith("weft-client.ts")));
     assert.deepEqual(
-      sources.filter((file) => /node_modules\/(zod|hono)\/|src\/api\/(http|schema)\//.test(file)),
+      sources.filter((file) =>
+        /node_modules\/(zod|hono|age-encryption)\/|src\/api\/(http|schema)\//.test(file),
+      ),
       [],
     );
   });

@@ -106,7 +106,7 @@ test("a store is backed up, checked and restored", () =>
     const backup = path.join(folder, "store.bak");
     await weft(...up);
     await weft("network", "create", "web");
-    assert.deepEqual(await weft("store", "backup", backup), nothing);
+    assert.deepEqual(await weft("store", "backup", "--plaintext", backup), nothing);
     await weft("network", "rm", "web");
     const busy = await weft("store", "restore", ...folders, backup);
     assert.deepEqual([busy.status, busy.stderr.split("(")[0]], [1, "weft: another controller "]);

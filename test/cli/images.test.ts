@@ -141,7 +141,7 @@ for (const [line, why] of [
   ["login --password-stdin", /needs --username/],
   ["login -u a -p b --password-stdin", /cannot be combined/],
   ["login -u a --password-stdin", /needs a user name and a password/],
-  ["login -u a", /cannot ask without a terminal/],
+  ["login -u a", /cannot prompt without a terminal/],
 ] as const)
   test(`weft ${line} is refused`, async () => {
     const { stderr, calls } = await typed(line);

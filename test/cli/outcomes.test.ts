@@ -247,7 +247,7 @@ test("wait prints the word unknown for an unknown exit status", async () => {
 test("only the owner can read a backup, and no partial file is left", () =>
   withFolder(async (folder) => {
     const file = path.join(folder, "store.bak");
-    assert.equal((await weft(["store", "backup", file])).status, 0);
+    assert.equal((await weft(["store", "backup", "--plaintext", file])).status, 0);
     assert.equal(readFileSync(file, "utf8"), "store");
     assert.equal(statSync(file).mode & 0o777, 0o600);
     assert.deepEqual(readdirSync(folder), ["store.bak"]);
@@ -260,7 +260,7 @@ test("a failed backup leaves no file", () =>
       yield Buffer.from("half");
       throw new WeftError("STORE", "the disk is gone");
     };
-    const { status } = await weft(["store", "backup", file], { service: { backup } });
+    const { status } = await weft(["store", "backup", "--plaintext", file], { service: { backup } });
     assert.equal(status, 1);
     assert.equal(existsSync(file), false);
     assert.deepEqual(readdirSync(folder), []);
@@ -345,4 +345,19 @@ test("network ls has the column EXPOSED if some network is exposed", async () =>
   const networks = () => [sampleNetwork, { ...sampleNetwork, Exposed: true as const }];
   const { stdout } = await weft(["network", "ls"], { service: { networks } });
   assert.match(stdout, / EXPOSED\n.* false\n.* true\n$/);
+});
+
+test("an out-of-range --ttl neither issues nor rotates a token", async () => {
+  for (const ttl of ["0s", "25h"]) {
+    const { status, stderr, calls } = await weft([
+      "cluster",
+      "join-token",
+      "--rotate",
+      "--ttl",
+      ttl,
+      "worker",
+    ]);
+    assert.match(stderr, /ttl/);
+    assert.deepEqual([status, calls], [1, []]);
+  }
 });

@@ -327,6 +327,8 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ],
   ["cluster keys ls", ["keys"]],
   ["cluster keys rotate", ["rotateKeys"]],
+  ["cluster join-token --single-use worker", ["joinToken", "worker", { rotate: false, ttl: 900 }]],
+  ["cluster join-token --ttl 1h worker", ["joinToken", "worker", { rotate: false, ttl: 3600 }]],
   ["cluster join-token --rotate manager", ["joinToken", "manager", { rotate: true }]],
   ["node ls -f role=worker", ["nodes", { role: ["worker"] }]],
   ["node update --relay west", ["updateNode", "west", { Relay: true }]],
@@ -351,7 +353,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ["metrics", ["metrics"]],
   ["info", ["info"]],
   ["version", ["version"]],
-  ["store backup -", ["backup"]],
+  ["store backup --plaintext -", ["backup"]],
   ["plan network rm web", ["plan", { Method: "DELETE", Path: "/v1/networks/web" }]],
   ["plan network create web", ["plan", { Method: "POST", Path: "/v1/networks", Body: { Name: "web" } }]],
   [

@@ -99,7 +99,7 @@ unnoticed("a second manager moves the records to etcd, and every manager answers
     "cluster",
     "join",
     "--token",
-    await one.ok("cluster", "join-token", "-q", "manager"),
+    await one.ok("cluster", "join-token", "-q", "--single-use", "manager"),
     one.ipv4,
   ];
   await lab.ok("exec", "node2", "chmod", "-x", findProgram("etcd"));
@@ -214,7 +214,7 @@ unnoticed("the leader demotes itself and is promoted again", async () => {
 
 unnoticed("two of three managers are lost, the cluster is restored, and they return as workers", async () => {
   const one = node(1);
-  await node(2).ok("cluster", "backup", backup);
+  await node(2).ok("cluster", "backup", "--plaintext", backup);
   assert.match(await one.refusal("cluster", "restore", backup), /have a quorum/);
   await allocateOnWorkers(10); // the backup lacks these addresses
   for (const lost of nodes(2, 3)) killManager(lab, lost);
@@ -254,7 +254,7 @@ unnoticed("one of two managers leaves the cluster", async () => {
 });
 
 unnoticed("the last manager is lost, and the cluster is restored on a worker", async () => {
-  await node(1).ok("cluster", "backup", backup);
+  await node(1).ok("cluster", "backup", "--plaintext", backup);
   killManager(lab, node(1));
   assert.match(await node(3).refusal("cluster", "restore", backup), /this host was demoted/);
   await node(4).ok("cluster", "restore", backup);

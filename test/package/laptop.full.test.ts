@@ -188,7 +188,9 @@ async function filesOfTheLaptopAreSent({ run, folder }: Laptop): Promise<void> {
   writeFileSync(path.join(folder, "compose.yaml"), composeFile);
   await run("echo hello > index.html && weft stack deploy --resolve-image never -c compose.yaml shop");
   assert.equal(await run("busybox wget -qO- http://192.0.2.2:8080/"), "hello\n");
-  await run("weft cluster backup cluster.backup && test -s cluster.backup");
+  await run(
+    "echo secret > passphrase && weft cluster backup --passphrase-file passphrase cluster.backup && test -s cluster.backup",
+  );
   assert.match(await run("weft run -d -v ./site:/site box", 125), /^weft: .*\.\/site is on this machine/);
   assert.match(
     await run("weft down", 1),

@@ -1,4 +1,3 @@
-import { resolve } from "node:path";
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import type { AddressPool, ClusterInitInput, ClusterJoin, ClusterKeys, NodeRole } from "../../api/index.ts";
 import {
@@ -9,10 +8,10 @@ import {
   systemClock,
   waitUntil,
 } from "../../core/index.ts";
+import { addDecryptionOptions, decryptBackup, type KeyOptions } from "../backup/encryption.ts";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { choice } from "../options/service-options.ts";
-import { readUserFile } from "../options/user-file.ts";
 import {
   addColumnFilter,
   filteredByColumns,
@@ -184,11 +183,12 @@ export async function warnOfQuorum(context: CliContext): Promise<void> {
 function restoreCommand(command: Command, context: CliContext): void {
   const { AdvertiseAddr, ListenAddr, DataPathAddr, WireguardPort } = initOptions;
   const options = { AdvertiseAddr, ListenAddr, DataPathAddr, WireguardPort };
-  addFieldOptions(command, context.environment, "Options for a new host:", options)
+  addFieldOptions(addDecryptionOptions(command), context.environment, "Options for a new host:", options)
     .description("Make this host the only manager of the cluster in a backup")
     .argument("<file>", "File from `weft cluster backup`")
-    .action(async (file: string, addresses: FieldsOf<typeof options>) => {
-      const Backup = readUserFile(resolve(context.environment.cwd(), file)).toString("base64");
+    .action(async (file: string, given: FieldsOf<typeof options> & KeyOptions) => {
+      const Backup = (await decryptBackup(context, file, given)).toString("base64");
+      const addresses = givenFields(options, given);
       const { NodeId, Warnings = [] } = await context.client.restoreCluster({ Backup, ...addresses });
       await context.printWarnings(Warnings);
       await context.print(
@@ -269,6 +269,8 @@ function seconds(text: string): number {
 
 interface JoinTokenOptions {
   readonly rotate?: boolean;
+  readonly singleUse?: boolean;
+  readonly ttl?: number;
   readonly quiet?: boolean;
 }
 
@@ -276,7 +278,9 @@ function joinTokenCommand(command: Command, context: CliContext): void {
   command
     .description("Print the command by which a host joins the cluster")
     .addArgument(new Argument("<role>", "worker or manager").choices(["worker", "manager"]))
-    .option("--rotate", "Replace the token; the cluster then refuses the old one")
+    .option("--rotate", "Replace the role's reusable token and revoke its single-use tokens")
+    .option("--single-use", "Issue a short-lived token that admits one node")
+    .option("--ttl <duration>", "Token lifetime, up to 24h; implies --single-use (default: 15m)", seconds)
     .option("-q, --quiet", "Print only the token")
     .action(async (role: NodeRole, options: JoinTokenOptions) => printJoinCommand(context, role, options));
 }
@@ -284,9 +288,9 @@ function joinTokenCommand(command: Command, context: CliContext): void {
 async function printJoinCommand(
   context: CliContext,
   role: NodeRole,
-  { rotate = false, quiet = false }: JoinTokenOptions = {},
+  { rotate = false, quiet = false, singleUse, ttl = singleUse ? 15 * 60 : undefined }: JoinTokenOptions = {},
 ): Promise<void> {
-  const { Token, Manager } = await context.client.joinToken({ role, rotate });
+  const { Token, Manager } = await context.client.joinToken({ role, rotate, ttl });
   if (quiet) return context.print(`${Token}\n`);
   const address = Manager.startsWith("[") ? `'${Manager}'` : Manager; // a shell may take brackets for a pattern
   await context.print(

@@ -1,9 +1,8 @@
-import { Writable } from "node:stream";
 import { text } from "node:stream/consumers";
 import type { Command } from "commander";
 import { findLogin, forgetLogin, hub, registryOf, saveLogin } from "../../images/registry/index.ts";
 import type { CliContext } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import { UsageError } from "../failures.ts";
 
 interface LoginOptions {
   readonly username?: string;
@@ -23,10 +22,11 @@ export function loginCommand(command: Command, context: CliContext): void {
         const { stdin, env } = context.environment;
         if (passwordStdin && (username === undefined || password !== undefined))
           throw new UsageError("--password-stdin needs --username, and cannot be combined with --password");
-        const Username = username ?? (await ask(context, "Username: ", { isHidden: false }));
+        const advice = "use --username and --password-stdin";
+        const Username = username ?? (await context.prompt("Username: ", advice, { isHidden: false }));
         const Password = passwordStdin
           ? (await text(stdin)).replace(/\r?\n$/, "")
-          : (password ?? (await ask(context, "Password: ", { isHidden: true })));
+          : (password ?? (await context.prompt("Password: ", advice)));
         if (Username === "" || Password === "")
           throw new UsageError("a login needs a user name and a password");
         const login = { Registry: registryOf(server ?? hub), Username, Password };
@@ -34,28 +34,6 @@ export function loginCommand(command: Command, context: CliContext): void {
         await context.print(`Login succeeded. It is in ${saveLogin(login, env)}, not encrypted.\n`);
       },
     );
-}
-
-async function ask(
-  { environment }: CliContext,
-  prompt: string,
-  { isHidden }: { readonly isHidden: boolean },
-): Promise<string> {
-  const { stdin, stderr, terminals } = environment;
-  if (!terminals().stdin)
-    throw new UsageError("weft cannot ask without a terminal: use --username and --password-stdin");
-  const { createInterface } = await import("node:readline"); // few commands need it
-  // readline turns the terminal's echo off, and writes the typed text to its output.
-  const output = new Writable({ write: (_chunk, _encoding, done) => done() });
-  const lines = createInterface({ input: stdin, output, terminal: isHidden });
-  stderr.write(prompt);
-  try {
-    for await (const line of lines) return line;
-    throw new ExitError(1, "the login has been cancelled");
-  } finally {
-    lines.close();
-    if (isHidden) stderr.write("\n");
-  }
 }
 
 /** `weft logout`. */

@@ -1,6 +1,13 @@
 import { promises as files } from "node:fs"; // loads at its first use, unlike node:fs/promises
 import { resolve } from "node:path";
 import { type Command, Option } from "commander";
+import {
+  addDecryptionOptions,
+  addEncryptionOptions,
+  decryptBackup,
+  encryptBackup,
+  type KeyOptions,
+} from "../backup/encryption.ts";
 import type { CliContext } from "../context.ts";
 import { markLocalOnly } from "../contexts/local-only.ts";
 import { addFolderOptions, type FolderOptions, foldersOf } from "../options/daemon-options.ts";
@@ -17,16 +24,16 @@ export function storeCommand(command: Command, context: CliContext): void {
   checkCommand(command.command("check"), context);
 }
 
-/** Lets a command write what `read` yields to a file that the user names. */
+/** Defines a command that encrypts the backup from `read` and writes it to a file. */
 export function backupCommand(
   command: Command,
   context: CliContext,
   read: () => AsyncIterable<Uint8Array>,
 ): void {
-  command
+  addEncryptionOptions(command)
     .argument("<file>", "File to create or replace; - is standard output")
-    .action(async (file: string) => {
-      const chunks = read();
+    .action(async (file: string, options: KeyOptions) => {
+      const chunks = await encryptBackup(context, read(), options);
       if (file === "-") for await (const chunk of chunks) await context.print(chunk);
       else await replaceFile(resolve(context.environment.cwd(), file), chunks);
     });
@@ -38,7 +45,7 @@ async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Pro
   const file = await files.open(partial, "wx", 0o600);
   try {
     try {
-      for await (const chunk of chunks) await file.write(chunk);
+      await files.writeFile(file, chunks);
       await file.sync();
     } finally {
       await file.close();
@@ -51,12 +58,12 @@ async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Pro
 }
 
 function restoreCommand(command: Command, context: CliContext): void {
-  addFolderOptions(markLocalOnly(command, context))
+  addDecryptionOptions(addFolderOptions(markLocalOnly(command, context)))
     .description("Replace the store of a stopped daemon by a backup")
     .argument("<file>", "File from `weft store backup`")
-    .action(async (file: string, options: FolderOptions) => {
+    .action(async (file: string, options: FolderOptions & KeyOptions) => {
       const { restoreStore } = await import("../../daemon/index.ts");
-      await restoreStore(foldersOf(options, context), resolve(context.environment.cwd(), file));
+      await restoreStore(foldersOf(options, context), await decryptBackup(context, file, options));
     });
 }
 

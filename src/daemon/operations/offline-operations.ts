@@ -1,4 +1,14 @@
-import { chmodSync, chownSync, existsSync, lstatSync, readdirSync } from "node:fs";
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import type { Finding } from "../../api/index.ts";
 import { checkRecords, restoreRecords } from "../../cnm/index.ts";
@@ -84,10 +94,18 @@ export async function examineHost(socket: string): Promise<readonly Finding[]> {
 
 /**
  * Replaces the store with a backup, and keeps the old store next to it. Throws CONTROLLER_RUNNING, and STORE if the
- * file is not a backup.
+ * data is not a backup.
  */
-export async function restoreStore({ root }: Folders, file: string): Promise<void> {
-  await restoreRecords(file, root);
+export async function restoreStore({ root, run }: Folders, backup: Uint8Array): Promise<void> {
+  // LMDB can only check a file. The run directory is normally a tmpfs, which keeps this plaintext copy off the disk.
+  mkdirSync(run, { recursive: true, mode: 0o755 });
+  const directory = mkdtempSync(join(run, "backup-"));
+  try {
+    writeFileSync(join(directory, "backup"), backup);
+    await restoreRecords(join(directory, "backup"), root);
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
 }
 
 /** Reads the whole store. A daemon may be running. Throws STORE with advice if the store is damaged. */
