@@ -22,12 +22,16 @@ const most = { addresses: 1000, names: 8, refused: 200 } as const;
 /** Whoever runs a name's server chooses its addresses. These are the host's own, and those of the clouds' metadata services. */
 const neverOpened = [
   "0.0.0.0/8",
+  "100.100.100.200/32", // Alibaba Cloud
   "127.0.0.0/8",
+  "168.63.129.16/32", // Azure
   "169.254.0.0/16",
+  "192.0.0.192/32", // Oracle Cloud
   "224.0.0.0/3",
   "::/96",
   "::ffff:0:0/96",
-  "fd00:ec2::254/128",
+  "fd00:ec2::254/128", // AWS
+  "fd20:ce::254/128", // Google Cloud
   "fe80::/10",
   "ff00::/8",
 ].map(parsePrefix);
