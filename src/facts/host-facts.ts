@@ -111,8 +111,8 @@ export interface HostFacts {
   portsInto(path: string, bridge: string): readonly SandboxPort[];
   /** Returns the open TCP connections in the namespace at `path`. Throws KernelError. */
   connectedSockets(path: string): readonly ConnectedSocket[];
-  /** Returns what conntrack tracks in the namespace at `path`, or by default on the host. Rejects with KernelError. */
-  trackedFlows(path?: string): Promise<readonly conntrack.Flow[]>;
+  /** Returns conntrack entries of the namespace at `path`, by default the host's. Rejects with KernelError. */
+  trackedFlows(selection: conntrack.FlowSelection, path?: string): Promise<readonly conntrack.Flow[]>;
   /** Returns the elements in the host's set that `member` belongs to. Returns none if there is no such set. Throws KernelError. */
   elementsBeside(member: NftElementObject): readonly nftables.SetElement[];
   /** Whether the namespace at `path` belongs to another user namespace than the host's. Throws KernelError. */

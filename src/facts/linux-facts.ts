@@ -259,11 +259,11 @@ export class LinuxFacts implements HostFacts {
     return listConnectedSockets(path);
   }
 
-  async trackedFlows(path?: string): Promise<readonly conntrack.Flow[]> {
+  async trackedFlows(selection: conntrack.FlowSelection, path?: string): Promise<readonly conntrack.Flow[]> {
     const open = () => NetlinkSocket.open(NETLINK_NETFILTER);
     const socket = path === undefined ? inNetns(this.#fd, open) : inNetnsAt(path, open);
     try {
-      return conntrack.countFlows(socket) === 0 ? [] : await conntrack.listFlowsSlowly(socket, {});
+      return await conntrack.selectFlows(socket, selection);
     } finally {
       await socket.closeSlowly();
     }

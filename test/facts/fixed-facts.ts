@@ -212,8 +212,8 @@ export class FixedFacts implements HostFacts {
     return this.sockets.get(path) ?? [];
   }
 
-  async trackedFlows(path = "host"): Promise<readonly conntrack.Flow[]> {
-    return this.flows.get(path) ?? [];
+  async trackedFlows(selection: conntrack.FlowSelection, path = "host"): Promise<readonly conntrack.Flow[]> {
+    return (this.flows.get(path) ?? []).slice(0, "max" in selection ? selection.max : undefined);
   }
 
   elementsBeside({ set }: NftElementObject): readonly nftables.SetElement[] {

@@ -7,7 +7,7 @@ import { type CnmContext, isOnHost } from "../context.ts";
 import { hasBridgeNetfilter } from "./gaps.ts";
 import type { Attempt } from "./judge.ts";
 import { isTracked } from "./policy-plans.ts";
-import { isTrackedAnyway, passesBridge, unseenFlows } from "./unseen-flows.ts";
+import { isTrackedAnyway, maxFlows, passesBridge, unseenFlows } from "./unseen-flows.ts";
 
 /** A connection that is open, or that has ended within the last two minutes. */
 export interface Connection extends Attempt {
@@ -18,8 +18,14 @@ export interface Connection extends Attempt {
   readonly bytes: number | undefined;
 }
 
+/** `isPartial` means that the host has more connections than were read. */
+export interface ConnectionList {
+  readonly connections: readonly Connection[];
+  readonly isPartial: boolean;
+}
+
 /** Returns the connections of this host. Of a network that conntrack does not see, it returns the open ones with TCP. Throws KernelError. */
-export async function listConnections(context: CnmContext): Promise<readonly Connection[]> {
+export async function listConnections(context: CnmContext, max = maxFlows): Promise<ConnectionList> {
   const { tables, drivers, facts } = context;
   const unseen = [...tables.networks.all()].filter(
     (network) =>
@@ -28,7 +34,8 @@ export async function listConnections(context: CnmContext): Promise<readonly Con
       !(hasBridgeNetfilter(context) && (isTracked(context, network) || isTrackedAnyway(context, network))),
   );
   const staleTests = unseen.map((network) => passesBridge(context, network));
-  const tracked = (await facts.trackedFlows()).filter((flow) => !staleTests.some((isStale) => isStale(flow)));
+  const flows = await facts.trackedFlows({ max: max + 1 });
+  const tracked = flows.filter((flow) => !staleTests.some((isStale) => isStale(flow)));
   const connections = tracked.map(
     ({
       id,
@@ -67,7 +74,8 @@ export async function listConnections(context: CnmContext): Promise<readonly Con
         bytes: undefined,
       });
     }
-  return connections;
+  const isPartial = Math.max(flows.length, connections.length) > max;
+  return { connections: connections.slice(0, max), isPartial };
 }
 
 /** Something that was refused `count` times since `first`, in ms since 1970: packets of a connection, or queries for a name. */

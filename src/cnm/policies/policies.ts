@@ -3,7 +3,7 @@ import type { NameRules } from "../../dns/index.ts";
 import type { Policy } from "../../policy/index.ts";
 import { type CnmContext, networkOf, sandboxOf } from "../context.ts";
 import type { PolicyRecord } from "../records/records.ts";
-import { type Connection, listConnections, listRefusals, type Refusals } from "./connections.ts";
+import { type ConnectionList, listConnections, listRefusals, type Refusals } from "./connections.ts";
 import { driverObstacleOf, type Gap, listGaps } from "./gaps.ts";
 import { Judge } from "./judge.ts";
 import type { Member } from "./member.ts";
@@ -66,9 +66,9 @@ export class Policies {
     return nameRulesOf(this.#context, sandboxOf(this.#context, sandbox), this.#policiesOf());
   }
 
-  /** Returns the connections that the kernel knows; see {@link watch}. Throws KernelError. */
-  connections(): Promise<readonly Connection[]> {
-    return this.#context.operations.run(() => listConnections(this.#context));
+  /** Returns up to `max` connections, by default 20,000; see {@link watch}. Throws KernelError. */
+  connections(max?: number): Promise<ConnectionList> {
+    return this.#context.operations.run(() => listConnections(this.#context, max));
   }
 
   /** Returns what the policies have refused in the last minutes. Throws KernelError. */

@@ -9,6 +9,9 @@ import { awaitsNetns, type CnmContext } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { isIn, localMembers } from "./members.ts";
 
+/** Containers decide how large a conntrack table gets, so one read stops after this many entries. */
+export const maxFlows = 20_000;
+
 /** Whether conntrack sees a network's frames without weft's doing, as on most hosts with Docker. Overlays keep theirs from it. */
 export function isTrackedAnyway({ facts }: CnmContext, { scope }: NetworkRecord): boolean {
   return (
@@ -102,8 +105,8 @@ async function socketsOf(
     const vips = new Set([...tables.services.all()].flatMap(({ vips }) => vips));
     const isIndirect = ({ peer, isServer }: ConnectedSocket) =>
       vips.has(peer) || (isServer && !isIn(network, peer));
-    const flows =
-      network.scope === "global" && sockets.some(isIndirect) ? await facts.trackedFlows(netns) : [];
+    const needsFlows = network.scope === "global" && sockets.some(isIndirect);
+    const flows = needsFlows ? await facts.trackedFlows({ max: maxFlows }, netns) : [];
     const byEnds = new Map(flows.map((flow) => [endsOf(flow.original), flow]));
     return sockets.map((socket) => {
       const { original, reply } = byEnds.get(endsOf(tupleOf(socket))) ?? {};

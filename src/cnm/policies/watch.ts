@@ -3,7 +3,7 @@ import { type CnmContext, isOnHost } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { hasBridgeNetfilter } from "./gaps.ts";
 import { Judge } from "./judge.ts";
-import { type PoliciesOf, recordedPolicies } from "./members.ts";
+import { localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
 import { applyPolicies, isTracked } from "./policy-plans.ts";
 import { isTrackedAnyway, passesBridge, unseenFlows } from "./unseen-flows.ts";
 
@@ -53,7 +53,9 @@ async function replaceFlows(
 ): Promise<void> {
   if (!isOnHost(context, network.id) || !hasBridgeNetfilter(context) || isTrackedAnyway(context, network))
     return;
-  const deleted = (await context.facts.trackedFlows()).filter(passesBridge(context, network));
+  const members = [...localMembers(context, network.id), ...context.tables.remotes.of(network.id)];
+  const hints = { addresses: members.flatMap(({ addresses }) => addresses), ports: [] };
+  const deleted = (await context.facts.trackedFlows(hints)).filter(passesBridge(context, network));
   const added = await find();
   if (deleted.length + added.length > 0)
     await context.reconciler.runEffects([{ effect: "replace-flows", deleted, added }]);

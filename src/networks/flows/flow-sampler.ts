@@ -33,6 +33,7 @@ export class FlowSampler {
   /** The bytes of each connection, and the count of each refusal and loss, at the last look. */
   #before = new Map<string, number>();
   #now = new Map<string, number>();
+  #wasPartial = false;
 
   /** Unless it `isAlone`, the sampler leaves a connection between two nodes to the server's node. */
   constructor(parts: SamplerParts, { isAlone }: { readonly isAlone: boolean }) {
@@ -43,7 +44,11 @@ export class FlowSampler {
   /** Throws KernelError. */
   async look(): Promise<readonly FlowReport[]> {
     const { policies } = this.#parts.controller;
-    const connections = await policies.connections();
+    const { connections, isPartial } = await policies.connections();
+    const Reason = `it has too many connections, so only ${connections.length} were read`;
+    const gaps: FlowReport[] =
+      isPartial && !this.#wasPartial ? [{ Type: "missing", Node: this.#parts.hostnameOf(), Reason }] : [];
+    this.#wasPartial = isPartial;
     const { refused, lost } = policies.refusals();
     const judge = policies.judge();
     const isFirst = this.#now.size === 0;
@@ -69,6 +74,7 @@ export class FlowSampler {
     return [
       ...refused.flatMap((refusal) => this.#refusedFlow(judge, refusal, isFirst) ?? []),
       ...passed,
+      ...gaps,
       ...[...losses]
         .filter(([, Count]) => Count > 0)
         .map(([Source, Count]) => ({ Type: "lost", Node: this.#parts.hostnameOf(), Source, Count }) as const),
@@ -78,7 +84,8 @@ export class FlowSampler {
   /** Returns the open connections that pass now, and that other policies would deny. Throws KernelError. */
   async cutBy(proposed: ScopedPolicies): Promise<readonly Flow[]> {
     const { policies } = this.#parts.controller;
-    const open = (await policies.connections()).filter(({ isOpen }) => isOpen);
+    const { connections } = await policies.connections(Number.POSITIVE_INFINITY); // a sample could miss one
+    const open = connections.filter(({ isOpen }) => isOpen);
     const now = policies.judge();
     const passing = open
       .filter((one) => now.judge(one).verdict !== "denied")

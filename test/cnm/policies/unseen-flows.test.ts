@@ -73,7 +73,7 @@ test("of a network that conntrack does not see, the sockets count, and the stale
     flow("10.1.0.2", "10.1.0.1"),
     flow("203.0.113.1", "10.1.0.2", { zone: 2 }),
   ]);
-  const servers = async () => (await listConnections(context)).map(({ server }) => server);
+  const servers = async () => (await listConnections(context)).connections.map(({ server }) => server);
   assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
   for (const name of ["iptables", "ip6tables"]) facts.sysctls.set(`net/bridge/bridge-nf-call-${name}`, "1");
   assert.deepEqual(await servers(), ["10.1.0.8", "10.1.0.1", "10.1.0.2"]);

@@ -7,7 +7,7 @@ import { FlowSampler, type SamplerParts } from "../../../src/networks/flows/flow
 import { RecordScene } from "../../cnm/policies/record-scene.ts";
 
 /** `web` may reach nobody, and `db` is open. `look` returns a sampler's next reports in words. */
-function sampled() {
+function sampled(max?: number) {
   const scene = new RecordScene();
   const { context } = scene;
   scene.network("app");
@@ -15,7 +15,7 @@ function sampled() {
   scene.container("db", { app: "10.1.0.3" });
   scene.close("app", { select: { container: "web" } });
   const policies = {
-    connections: () => listConnections(context),
+    connections: () => listConnections(context, max),
     refusals: () => listRefusals(context),
     judge: () => scene.judge(),
   };
@@ -75,4 +75,15 @@ test("a refusal is reported with what it has gained, and says if it is allowed n
     "5000 web db 80/tcp 1 it was denied then, and is allowed now",
     "lost east 10.1.0.99 1",
   ]);
+});
+
+test("warns once when the host has more connections than it reads", async () => {
+  const { scene, look } = sampled(2);
+  const tuple = { protocol: 1, source: parseAddress("203.0.113.1"), destination: parseAddress("192.0.2.1") };
+  const flows = [1, 2, 3].map((id) => ({ id, status: 0, original: tuple, reply: tuple }));
+  scene.facts.flows.set("host", flows.slice(1));
+  assert.deepEqual(await look(), []);
+  scene.facts.flows.set("host", flows);
+  assert.deepEqual(await look(), ["missing east it has too many connections, so only 2 were read"]);
+  assert.deepEqual(await look(), []);
 });

@@ -51,6 +51,19 @@ export function listFlowsSlowly(
   );
 }
 
+/** A random sample of at most `max` flows, or at least all flows that match the hints. */
+export type FlowSelection = { readonly max: number } | FlowHints;
+
+/** Reads part of a table that may be huge. The socket cannot be reused. Rejects with KernelError. */
+export async function selectFlows(socket: NetlinkSocket, selection: FlowSelection): Promise<Flow[]> {
+  const count = countFlows(socket);
+  if (count === 0) return [];
+  if (!("max" in selection)) return listFlowsSlowly(socket, {}, selection);
+  if (count !== undefined && count <= selection.max) return listFlowsSlowly(socket, {});
+  const flows = socket.beginDump(flowDump({}), decodeFlow, selection.max);
+  return flows.filter((flow) => flow !== undefined).slice(0, selection.max);
+}
+
 function matching(filter: FlowFilter): (message: NetlinkMessage) => Flow | undefined {
   return (message) => {
     const flow = decodeFlow(message);

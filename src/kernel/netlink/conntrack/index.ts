@@ -12,7 +12,9 @@ export {
   countFlows,
   deleteFlow,
   deleteFlows,
+  type FlowSelection,
   listFlows,
   listFlowsSlowly,
+  selectFlows,
   type UnseenFlow,
 } from "./flows.ts";
