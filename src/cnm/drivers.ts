@@ -54,6 +54,7 @@ function bridgeFacts(facts: HostFacts, journal: Journal, parents: ParentFacts): 
   return {
     linkKind: (link) => facts.linkKind(link),
     bridgesInUse: () => facts.bridgesInUse(),
+    uplinkBridges: () => facts.uplinkBridges(),
     underlayPorts: (bridge) => facts.underlayPorts(bridge),
     hostSubnets: () => facts.hostSubnets(),
     routersOn: (name) =>

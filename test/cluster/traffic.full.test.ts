@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { agentPort } from "../e2e/agent-protocol.ts";
+import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { type ClusterScene, clusterTests, joinWorker, outsideAddresses } from "./test-cluster.ts";
 
@@ -45,6 +46,26 @@ clusterTest("a container has its own address and alias on each of its networks",
   assert.equal(await agent.reach(outsideAddresses.ipv4, "icmp"), "");
   assert.notEqual(await (await db.agent).unreached(outsideAddresses.ipv4, "icmp"), undefined);
 });
+
+clusterTest(
+  "containers reach no cluster port, nor their host from an internal overlay",
+  async ({ nodes }) => {
+    const [one, two] = nodes;
+    await one.ok("network", "create", "-d", "overlay", "outer");
+    await one.ok("network", "create", "-d", "overlay", "--internal", "--subnet", "10.98.0.0/24", "closed");
+    const agent = await (await two.run("probe", "--network", "outer", "--network", "closed")).agent;
+    const gateway = /10\.98\.0\.\d+/.exec(await two.exec("ip", "-brief", "address"))?.[0] ?? "";
+    assert.equal(await agent.reach(gateway, "icmp"), "");
+    // A port without a listener refuses the connection, unless a rule drops the packet.
+    const isRefused = async (address: string, port: number) =>
+      (await agent.unreached(address, "tcp", port)) === "ECONNREFUSED";
+    for (const { ipv4 } of nodes) {
+      await until(`${ipv4} refuses an ordinary port`, () => isRefused(ipv4, 9));
+      for (const port of [2377, 2378]) assert.equal(await isRefused(ipv4, port), false);
+    }
+    assert.equal(await isRefused(gateway, 9), false);
+  },
+);
 
 clusterTest("the hosts of a cluster can send to each other over IPv6", async (scene) => {
   const [one, ...workers] = scene.nodes;

@@ -27,6 +27,7 @@ export class StaticRouteDriver extends NativeDriver {
       forwardingLinks: () => [],
       forcedLinks: () => [],
       bridgesInUse: () => facts.bridgesInUse(),
+      uplinkBridges: () => facts.uplinkBridges(),
       underlayPorts: (bridge) => facts.underlayPorts(bridge),
       smallLinks: () => facts.smallLinks(),
       routersOn: () => [],

@@ -455,6 +455,7 @@ const unasked: BridgeFacts = {
   forwardingLinks: refuse,
   forcedLinks: refuse,
   bridgesInUse: refuse,
+  uplinkBridges: refuse,
   underlayPorts: refuse,
   smallLinks: refuse,
   routersOn: refuse,

@@ -8,6 +8,7 @@ export const plainHost: BridgeFacts = {
   forwardingLinks: () => [],
   forcedLinks: () => [],
   bridgesInUse: () => [],
+  uplinkBridges: () => [],
   underlayPorts: () => [],
   smallLinks: () => [],
   routersOn: () => [],

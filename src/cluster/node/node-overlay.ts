@@ -24,6 +24,7 @@ import {
 import { leasesOf } from "../../ipam/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 import { FolderStore, type Store, Table } from "../../store/index.ts";
+import { etcdPort } from "../etcd/members.ts";
 import { fixedTable } from "../manager/addresses.ts";
 import { type ClusterNetwork, mtuBetween } from "../manager/records.ts";
 import { checkAnnouncement } from "./endpoint-entry.ts";
@@ -145,13 +146,16 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   tunnelEnds(): TunnelEnds | undefined {
-    const { own, fabric, nodes } = this.#init.records;
+    const { own, fabric, nodes, member } = this.#init.records;
     if (own === undefined || fabric === undefined) return undefined;
+    const addresses = nodes.flatMap(({ address, wireguard }) => [address, ...(wireguard?.addresses ?? [])]);
+    const managerPorts = member === undefined ? [] : [member.manager.port, etcdPort(member.manager.port)];
     return {
       port: fabric.dataPort,
       own: own.vtep,
       all: nodes.map(({ vtep }) => vtep),
       etcd: this.#init.etcdPeers(),
+      control: { ports: [...managerPorts, fabric.gossipPort], addresses },
     };
   }
 

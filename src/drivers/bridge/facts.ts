@@ -28,6 +28,8 @@ export interface BridgeFacts {
   forcedLinks(): readonly string[];
   /** Returns the host's bridges that have ports which weft did not create. */
   bridgesInUse(): readonly string[];
+  /** Returns the bridges, other than weft's, that have a physical port or the default route. */
+  uplinkBridges(): readonly string[];
   /**
    * Returns the ports of the host's bridge `bridge` that weft did not create, sorted. Returns none if there is no such
    * bridge.

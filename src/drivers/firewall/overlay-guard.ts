@@ -7,6 +7,7 @@ import {
   linkGroup,
   type NftTableObject,
   overlayTableName,
+  sandboxMark,
   tunnelMark,
   tunnelSourcePorts,
 } from "../../kernel/index.ts";
@@ -17,6 +18,8 @@ const {
   accept,
   ct,
   drop,
+  fib,
+  goBack,
   goTo,
   jump,
   limit,
@@ -60,6 +63,14 @@ const sets = {
   /** The addresses of the other managers. */
   managers4: { key: ["ipv4_addr"] },
   managers6: { key: ["ipv6_addr"] },
+  /** The manager, etcd and gossip ports, and every known address of every node. */
+  control: { key: ["inet_service"] },
+  hosts4: { key: ["ipv4_addr"] },
+  hosts6: { key: ["ipv6_addr"] },
+  /** Bridges that connect this host to other machines. */
+  uplinks: { key: ["ifname"] },
+  /** Bridges of internal overlay networks. */
+  internal: { key: ["ifname"] },
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
 
 const element = elementOf(overlayTableName, sets);
@@ -185,6 +196,42 @@ const etcdChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   },
 };
 
+const fromBridgeToControl = [
+  match(payload("th dport"), "in", set("control")),
+  match(meta("l4proto"), "==", ["tcp", "udp"]),
+  match(meta("iifkind"), "==", "bridge"),
+] as const;
+const toHost4 = match(payload("ip daddr"), "in", set("hosts4"));
+const toHost6 = match(payload("ip6 daddr"), "in", set("hosts6"));
+const toIncomingLink = match(fib(["daddr", "iif"], "type"), "==", "local");
+
+/**
+ * Keeps containers off the cluster's ports, where NAT would let them use up their node's rate limits. Any bridge
+ * may belong to a container engine, so these chains pass only what is known to come from a machine.
+ */
+const controlChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+  "forwarded-control": {
+    rules: rules("inet", [
+      [toHost4, goTo("to-control")],
+      [toHost6, goTo("to-control")],
+    ]),
+  },
+  "to-control": {
+    rules: rules("inet", [
+      [match(ct("direction"), "==", "reply"), goBack],
+      [match(masked(meta("mark"), sandboxMark), "!=", 0), drop],
+      [match(meta("iifname"), "in", set("uplinks")), goBack],
+      [isSpoofed, drop],
+      [match(payload("ip saddr"), "in", set("hosts4")), goBack],
+      [match(payload("ip6 saddr"), "in", set("hosts6")), goBack],
+      // New nodes join over the bridge that has this node's address, such as a bridge of virtual machines.
+      [toHost4, toIncomingLink, goBack],
+      [toHost6, toIncomingLink, goBack],
+      [drop],
+    ]),
+  },
+};
+
 /**
  * Drops the IPv6 packets that become a tunnel's if two neighbouring bytes of the IPv6 header change. It reads bytes, not protocols,
  * because the next header can change. The offsets are in bits: RFC 8200 §3 and §4.5, and RFC 7348 §5.
@@ -252,11 +299,20 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     ]),
     input: filterChain("input", priorities.filter - 2, [
       [toTunnel, goTo("receiving")],
+      [...fromBridgeToControl, jump("to-control")],
+      // Containers on an internal overlay may only ping their host and reply to it.
+      [
+        match(meta("iifname"), "in", set("internal")),
+        match(ct("state"), "lacks", "established"),
+        match(meta("l4proto"), "!=", ["icmp", "icmpv6"]),
+        drop,
+      ],
       [...toEtcd, goTo("to-own-etcd")],
       // A frame to the MAC address of a bridge's port is not tracked, so it is never new.
       [isUntracked, match(payload("tcp dport"), "in", set("etcd")), goTo("to-own-etcd")],
     ]),
     forward: filterChain("forward", priorities.filter - 2, [
+      [...fromBridgeToControl, jump("forwarded-control")],
       // Sandboxes on other hosts cannot use this host as a router.
       [
         match(masked(meta("mark"), tunnelMark | bridgedMark), "==", tunnelMark),
@@ -287,6 +343,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     "nearly-tunnel": nearlyTunnelChain({ clear, encrypted }),
     ...judgingChains,
     ...etcdChains,
+    ...controlChains,
   };
   return {
     kind: "nft-table",
@@ -324,6 +381,8 @@ export interface TunnelEnds {
   readonly all: readonly IpAddress[];
   /** Set on a host whose etcd has to be guarded too. */
   readonly etcd?: EtcdPeers | undefined;
+  /** The ports that are closed to containers, and the nodes' addresses other than their VTEPs. */
+  readonly control?: { readonly ports: readonly number[]; readonly addresses: readonly IpAddress[] };
 }
 
 /** Who may open connections to a manager's etcd. */
@@ -338,11 +397,18 @@ export interface EtcdPeers {
  * Returns the objects that keep strangers out of all overlay networks of a cluster. The other hosts trust this host's address, so it
  * needs them also while it has no network. Nobody but a machine that forges the address of a host gets in.
  */
-export function nodeGuardObjects({ port, all, etcd }: TunnelEnds): readonly KernelObject[] {
+export function nodeGuardObjects(ends: TunnelEnds, uplinks: readonly string[]): readonly KernelObject[] {
+  const { port, all, etcd, control } = ends;
   const nodes = [...new Set(all)].map((vtep) => element(`nodes${familyOf(vtep)}`, [vtep]));
   const managers = [...new Set(etcd?.managers)].map((one) => element(`managers${familyOf(one)}`, [one]));
   const etcdPort = etcd === undefined ? [] : [element("etcd", [etcd.port])];
-  return [guardTable(tunnelPorts(port)), ...nodes, ...managers, ...etcdPort];
+  const hosts = new Set([...all, ...(control?.addresses ?? [])]);
+  const closed = [
+    ...uplinks.map((bridge) => element("uplinks", [bridge])),
+    ...[...hosts].map((one) => element(`hosts${familyOf(one)}`, [one])),
+    ...(control?.ports ?? []).map((one) => element("control", [one])),
+  ];
+  return [guardTable(tunnelPorts(port)), ...closed, ...nodes, ...managers, ...etcdPort];
 }
 
 /** An overlay network on this host. */
@@ -358,6 +424,9 @@ export interface GuardedNetwork {
 export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): readonly KernelObject[] {
   return [guardTable(tunnelPorts(port)), ownMarkTable, element("overlays", [bridge]), element("macs", [mac])];
 }
+
+/** Returns the object that keeps the containers of an internal overlay from connecting to their host. */
+export const closedHost = (bridge: string): KernelObject => element("internal", [bridge]);
 
 /**
  * Returns the object that lets another node send into this host's overlay networks. `vtep` is its address. A node that has told of no

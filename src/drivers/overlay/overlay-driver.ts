@@ -194,8 +194,10 @@ export class OverlayDriver extends NativeDriver {
       return wireguard === undefined ? [] : planWireguard(wireguard).map((object) => ({ object }));
     }
     const ends = this.#facts.tunnelEnds();
-    const plan = part === "guard" ? nodeGuardObjects : planPortHolders;
-    return ends === undefined ? [] : plan(ends).map((object) => ({ object }));
+    if (ends === undefined) return [];
+    const objects =
+      part === "guard" ? nodeGuardObjects(ends, this.#host.uplinkBridges()) : planPortHolders(ends);
+    return objects.map((object) => ({ object }));
   }
 
   /** Returns this host's own addresses in a network. `user` is the id of the endpoint that needs them, or the network's id. */

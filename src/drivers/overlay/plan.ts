@@ -16,7 +16,7 @@ import type { DriverNetwork } from "../contract.ts";
 import { closedNetworkObjects } from "../firewall/closed-overlays.ts";
 import { encryptionObjects } from "../firewall/encryption-guard.ts";
 import { floodLimitObjects, unicastAddress } from "../firewall/flood-limit.ts";
-import { guardException, networkGuardObjects, tunnelPorts } from "../firewall/overlay-guard.ts";
+import { closedHost, guardException, networkGuardObjects, tunnelPorts } from "../firewall/overlay-guard.ts";
 import { hostEndpointId, type OverlayNode, overlayAnswerOf } from "./facts.ts";
 import { asBridgeOptions, isClosed, isEncrypted, isLan, overlayMtu, vniOf } from "./options.ts";
 
@@ -78,6 +78,7 @@ export function planTunnel(
     },
     { kind: "up", netns: hostNetns, link },
     ...networkGuardObjects({ bridge, mac: nodeMac(node.number), port: node.port }),
+    ...(network.internal ? [closedHost(bridge)] : []),
     ...(isEncrypted(network) ? encryptionObjects({ link, port }) : []),
     ...(isClosed(network) ? closedNetworkObjects(bridge, link) : []),
     ...(isLan(network) ? floodLimitObjects(link) : []),

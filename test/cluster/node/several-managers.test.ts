@@ -125,6 +125,7 @@ test("only the other managers may connect to etcd, until a manager has had no qu
   };
   const guarded = "2378 192.0.2.2,192.0.2.3";
   assert.deepEqual([one, two, worker].map(peersOf), [guarded, "2378 192.0.2.1,192.0.2.3", undefined]);
+  assert.deepEqual(worker.node.overlay.tunnelEnds()?.control?.ports, [2377, 2378, 7946]);
   const { sources } = one.node.manager;
   assert.equal(sources.get(idOf(two)), two.address);
   for (const source of ["198.51.100.2", "", "fe80::1%eth0"]) {

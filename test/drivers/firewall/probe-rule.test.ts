@@ -45,7 +45,7 @@ for (const [family, prefix, length] of [
           "eth0",
           ...(family === 6 ? ["nodad"] : []),
         );
-      const [guard] = nodeGuardObjects({ port: 4789, own: parseAddress(own), all: [] });
+      const [guard] = nodeGuardObjects({ port: 4789, own: parseAddress(own), all: [] }, []);
       assert.equal(guard?.kind, "nft-table");
       nftables.commit(host.netlink(NETLINK_NETFILTER), nftables.createTable(guard.definition));
       host.exec("nft", `add element inet weft-overlay nodes${family} { ${own}, ${node} }`);

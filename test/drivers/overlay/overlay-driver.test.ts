@@ -166,7 +166,11 @@ const plans: readonly (readonly [string, Asked, Partial<OverlayNode>, readonly s
     "an internal network",
     { internal: true },
     {},
-    [...plain.filter((one) => !/forward|foreign|redirects|pools4|masq4/.test(one)), "internal br-net"],
+    [
+      ...plain.filter((one) => !/forward|foreign|redirects|pools4|masq4/.test(one)),
+      "internal br-net",
+      "internal br-net",
+    ],
   ],
   [
     "a network on another host, over IPv6 and another port",
@@ -250,6 +254,8 @@ test("a node without networks guards the tunnels against all nodes, and holds th
   // A node that was replaced may still have a record with the same address.
   assert.deepEqual(plan("guard", "192.0.2.1", "192.0.2.2", "192.0.2.2"), [
     "table inet weft-overlay",
+    "hosts4 192.0.2.1",
+    "hosts4 192.0.2.2",
     "nodes4 192.0.2.1",
     "nodes4 192.0.2.2",
   ]);
