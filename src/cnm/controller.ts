@@ -13,6 +13,7 @@ import { type Feature, selectedAddresses } from "../facts/index.ts";
 import { BuiltinAllocator } from "../ipam/index.ts";
 import { StoreJournal } from "../reconciler/index.ts";
 import { type MeshProblem, setServices } from "./balancing/set-services.ts";
+import { ConnectionLimit } from "./conntrack/connection-limit.ts";
 import type { CnmContext, ControllerEvent } from "./context.ts";
 import type { ControllerOptions, ControllerParts } from "./controller-options.ts";
 import { openParts } from "./controller-parts.ts";
@@ -75,6 +76,7 @@ export class Controller {
   /** The policies of the networks, and their flows. */
   readonly policies: Policies;
   readonly drivers: HostDrivers;
+  readonly connectionLimit: ConnectionLimit;
   readonly #context: CnmContext;
   readonly #parts: ControllerParts;
   readonly #allocator: BuiltinAllocator;
@@ -94,6 +96,7 @@ export class Controller {
     this.#repair = new SelfRepair(this.#context);
     this.policies = new Policies(this.#context);
     this.drivers = new HostDrivers(this.#context);
+    this.connectionLimit = new ConnectionLimit(this.#context);
     parts.hearLookups?.((lookup) => this.#run(() => hearLookup(this.#context, lookup)).catch(() => {})); // the controller is closed
   }
 
@@ -366,6 +369,7 @@ export class Controller {
         await this.#run(() => deleteNetwork(this.#context, network, true), "network delete");
       }),
       () => this.idle(),
+      () => this.connectionLimit.reconcile(), // no source is left, so this removes its table
       () => this.#run(() => removeDriverPlans(this.#context)),
       () => this.#refuseIfAnythingIsLeft(),
     ];

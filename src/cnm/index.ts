@@ -2,6 +2,7 @@
 // Start with endpoints/connect.ts.
 // May import: drivers, policy, balancer, ports, dns, ipam, plugins, facts, reconciler, kernel, store, core.
 
+export { offenseMinutes } from "./conntrack/connection-limit.ts";
 export type { ControllerEvent } from "./context.ts";
 export { Controller, type NewSandbox, type Twin } from "./controller.ts";
 export type { ControllerOptions, ControllerParts, NativeDriverSettings } from "./controller-options.ts";

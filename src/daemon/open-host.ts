@@ -208,6 +208,10 @@ async function open(
   const warnings: string[] = [];
   if (options.purges !== true) {
     warnings.push(...(await createPredefined(controller, config, jobs.group(ending.signal))));
+    const job = jobs.group(ending.signal).add("connection limit");
+    void job.repeat({ pauseMs: 1000 }, async () =>
+      job.runAgainIn(await controller.connectionLimit.reconcile()),
+    );
     node.start(controller);
     // Before the controller releases the announcements, so that no node hears of their end.
     undo.push(() => node.close(options.isShuttingDown?.() === true ? "shutdown" : "restart"));

@@ -9,6 +9,7 @@ export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
 export { hostLinkName } from "./bridge/plan.ts";
 export * from "./contract.ts";
+export { connectionLimitObjects, type Source } from "./firewall/connection-limit.ts";
 export { dockerGatewayBridge } from "./firewall/filter.ts";
 export { droppedFloods, floodLimit, floodMemoryMinutes } from "./firewall/flood-limit.ts";
 export { planDockerBridges, planUplinkBridges } from "./firewall/other-bridges.ts";

@@ -48,6 +48,8 @@ export const exposedTableName = "weft-exposed";
 export const meshTableName = "weft-mesh";
 /** Name of the host's table that exists only while another program has taken a published port. */
 export const takenPortsTableName = "weft-taken-ports";
+/** Name of the host's table that exists only while a container is blocked for filling the conntrack table. */
+export const limitTableName = "weft-limit";
 
 /** The beginning of the names of a trace's tables. They change no packet, and the reconciler does not know them. */
 export const traceTablePrefix = "weft-trace-";
@@ -65,6 +67,7 @@ const ownTables = new Set([
   exposedTableName,
   meshTableName,
   takenPortsTableName,
+  limitTableName,
 ]);
 
 /** Whether an nftables table with this name is weft's. */

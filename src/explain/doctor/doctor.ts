@@ -1,6 +1,6 @@
 import type { Engine, Finding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
-import type { Controller, HostDrift } from "../../cnm/index.ts";
+import { type Controller, type HostDrift, offenseMinutes } from "../../cnm/index.ts";
 import { type FailingJob, isWeftError, messageOf } from "../../core/index.ts";
 import { engineFindings } from "../../engines/index.ts";
 import type { Feature, HostFacts } from "../../facts/index.ts";
@@ -85,6 +85,7 @@ async function daemonFindings(
     ...hiddenNameFindings(controller),
     ...names,
     ...floodFindings(facts, controller),
+    ...controller.connectionLimit.offenders().map(offenderFinding),
     ...controller.policies.gaps().map(({ network, level, text, advice }) => ({
       Check: `policies of ${network}`,
       Level: level,
@@ -95,6 +96,15 @@ async function daemonFindings(
     ...underlayFindings(facts, underlayNetworksOf(controller)),
     ...driftFindings(await controller.drift()),
   ];
+}
+
+function offenderFinding(name: string): Finding {
+  return {
+    Check: "connection limit",
+    Level: "warning",
+    Found: `new connections from ${name} were blocked in the last ${offenseMinutes} minutes because the conntrack table was nearly full`,
+    Advice: "check its traffic with weft flows; if it is legitimate, raise net.netfilter.nf_conntrack_max",
+  };
 }
 
 function jobFinding({ component, name, error }: FailingJob): Finding {

@@ -29,7 +29,10 @@ containerTest("the metrics and doctor list a job while it fails", async ({ world
     engines: [],
     jobs: jobs.failing(),
   };
-  const finding = (await diagnose(world.bare.facts, daemon)).find(({ Check }) => Check === "cluster: keys");
+  controller.connectionLimit.offenders = () => ["container web"];
+  const findings = await diagnose(world.bare.facts, daemon);
+  assert.equal(findings.find(({ Check }) => Check === "connection limit")?.Level, "warning");
+  const finding = findings.find(({ Check }) => Check === "cluster: keys");
   assert.deepEqual([finding?.Level, finding?.Found], ["problem", "no quorum"]);
   job.succeed();
   assert.deepEqual(await lines(), [
