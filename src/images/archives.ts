@@ -21,6 +21,8 @@ import type { ImageRecord } from "./image-record.ts";
 import { fullName, parseImageName } from "./registry/index.ts";
 import { type Unpacking, unpack } from "./unpack.ts";
 
+const maxTags = 256;
+
 /** Returns a path of an archive that can be mounted for skopeo. Throws IMAGE_UNAVAILABLE unless it is a regular file. */
 export async function mountableArchive(file: string, { scratch, signal }: Unpacking): Promise<string> {
   const found = statSync(file, { throwIfNoEntry: false });
@@ -45,6 +47,11 @@ export async function unpackArchive(
   const tags = await dockerTags(archive, unpacking);
   if (tags === undefined)
     return [[await unpackStaged(archive, `oci-archive:${confinedInput}`, unpacking), []]];
+  if (tags.length > maxTags)
+    throw new WeftError(
+      "IMAGE_UNAVAILABLE",
+      `the archive has more than ${maxTags} tags. Save fewer images at a time`,
+    );
   const images: (readonly [ImageRecord, readonly string[]])[] = [];
   for (const tag of tags) {
     const names = tag.startsWith("@") ? [] : [fullName(parseImageName(tag))]; // an untagged image is listed by position, such as @0

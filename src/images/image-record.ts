@@ -1,8 +1,8 @@
 import { resolve } from "node:path";
 import { z } from "zod";
 import { HealthCheck, Image } from "../api/index.ts";
-import { compact, messageOf, timeText } from "../core/index.ts";
-import { mergeExposed } from "../ports/index.ts";
+import { compact, timeText } from "../core/index.ts";
+import { mergeExposed, parseExposedRange } from "../ports/index.ts";
 import { isReservedPath } from "../runtime/index.ts";
 import { arrayOf, IdText, recordOf, Table } from "../store/index.ts";
 import { shortName } from "./registry/index.ts";
@@ -113,15 +113,19 @@ const Volumes = Keys.transform((paths) =>
   [...new Set(paths.map((path) => resolve("/", path)))].filter((path) => !isReservedPath(path)),
 ).pipe(z.array(z.string()).max(maxVolumes));
 
-/** Docker's builder lists every port of a range separately, and accepts EXPOSE 0. */
-const ExposedPorts = Keys.transform((ports, context) => {
+function isPortRange(text: string): boolean {
   try {
-    return mergeExposed(ports.filter((port) => !/^0(\/|$)/.test(port)));
-  } catch (error) {
-    context.addIssue(messageOf(error));
-    return z.NEVER;
+    parseExposedRange(text);
+    return true;
+  } catch {
+    return false; // builders accept entries such as EXPOSE 0, which mean nothing
   }
-}).pipe(z.array(z.string()).max(maxItems));
+}
+
+/** Docker's builder lists every port of a range separately. */
+const ExposedPorts = Keys.transform((ports) => mergeExposed(ports.filter(isPortRange))).pipe(
+  z.array(z.string()).max(maxItems),
+);
 
 const Labels = z
   .record(z.string(), z.string())

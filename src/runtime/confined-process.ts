@@ -18,7 +18,7 @@ export interface Confinement {
   /** In addition to the system directories. Paths that do not exist are skipped. */
   readonly readable: readonly string[];
   readonly writable: readonly string[];
-  /** A file that the process can read at {@link confinedInput}. */
+  /** A file that the process can read at {@link confinedInput}. With one, it has no network. */
   readonly inputFile?: string | undefined;
   /** Names without `CAP_`. */
   readonly capabilities: readonly string[];
@@ -32,7 +32,7 @@ const systemPaths = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", "/etc/re
 const maxHeapBytes = 2 * 1024 ** 3;
 const killRetryMs = 10;
 
-/** A process in a minimal container that shares the host's network. */
+/** A process in a minimal container . */
 export class ConfinedProcess {
   /** The OCI runtime. It relays the standard streams and the exit code, which is 128 + n for signal n. */
   readonly runtime: ChildProcessWithoutNullStreams;
@@ -103,7 +103,9 @@ function configOf(confinement: Confinement, id: string) {
       ...(inputFile === undefined ? [] : [bind(inputFile, confinedInput, ["ro"])]),
     ],
     linux: {
-      namespaces: ["mount", "pid", "ipc"].map((type) => ({ type })),
+      namespaces: ["mount", "pid", "ipc", ...(inputFile === undefined ? [] : ["network"])].map((type) => ({
+        type,
+      })),
       cgroupsPath: `/weft-${id}`,
       resources: { devices: deviceRules(false, []) },
     },

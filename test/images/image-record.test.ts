@@ -34,7 +34,7 @@ test("merges exposed ports into disjoint ranges", () => {
       ["443", "53/udp", "53/tcp", "0/tcp", "400-500"],
       ["53/tcp", "400-500/tcp", "53/udp"],
     ],
-    [["http"], undefined],
+    [["http", "8080:80/tcp"], []],
   ] as const)
     assert.deepEqual(parse({ ExposedPorts: keys(ports) })?.ExposedPorts, expected);
 });
