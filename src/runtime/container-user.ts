@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs";
 import { WeftError } from "../core/index.ts";
 import { readUntrustedFile } from "./untrusted-file.ts";
 
@@ -34,6 +35,8 @@ export function readUserFiles(root: string): UserFiles {
 
 /** The highest user or group id that Docker accepts (moby/sys: user/user.go, maxID). */
 const highestId = 2 ** 31 - 1;
+/** runc compares each group with every line of /etc/group. */
+const maxGroups = 256;
 
 /**
  * Looks up `NAME|UID[:GROUP|GID]` by Docker's rules (moby/sys: user/user.go, GetExecUser). A numeric user needs no
@@ -52,8 +55,29 @@ export function findUser(text: string, files: UserFiles): FoundUser {
   const others = groupText === "" && entry?.[0] !== undefined ? groupsOf(entry[0], files) : [];
   // runc before 1.3 looks up supplementary groups again, by name too, so an entry such as `1000:x:0:` would grant group 0.
   const misleading = new Set(entriesOf(files.group).flatMap(([name, , id]) => (name === id ? [] : name)));
-  const groups = [...new Set([gid, ...others])].filter((id) => !misleading.has(String(id)));
+  const groups = [...new Set([gid, ...others])]
+    .slice(0, maxGroups)
+    .filter((id) => !misleading.has(String(id)));
   return { uid, gid, groups, home };
+}
+
+/** Throws INVALID_COMMAND if the runtime, which reads /etc/group in its own way, has given a created container any other group. */
+export function checkGroups({ groups }: FoundUser, pid: number): void {
+  let status: string;
+  try {
+    status = readFileSync(`/proc/${pid}/status`, "utf8");
+  } catch {
+    return; // the launcher reports a process that has exited
+  }
+  const extra = /^Groups:(.*)$/m
+    .exec(status)?.[1]
+    ?.match(/\d+/g)
+    ?.find((id) => !groups.includes(Number(id)));
+  if (extra !== undefined)
+    throw new WeftError(
+      "INVALID_COMMAND",
+      `the container's /etc/group maps a numeric group to group ${extra}. Remove that entry from the image`,
+    );
 }
 
 /** Digits are always an ID and never a name. Otherwise an image could map `--user 1000` to root (CVE-2016-3697). */

@@ -6,12 +6,12 @@ import { closeFd, openOwnerOfNetns } from "../kernel/index.ts";
 import { prepareAppArmor } from "./apparmor.ts";
 import { endInput } from "./command-streams.ts";
 import type { MountInit } from "./container-init.ts";
-import { findUser, readUserFiles } from "./container-user.ts";
+import { checkGroups, findUser, readUserFiles } from "./container-user.ts";
 import { findDevices } from "./devices.ts";
 import { endFilling, fillVolume } from "./fill-volume.ts";
 import { mountFurtherLayers, mountRoot, prepareLayers, unmountFurtherLayers, unmountRoot } from "./layers.ts";
 import { type MonitorInit, startMonitor } from "./monitor.ts";
-import { checkMountTargets, checkRoot } from "./mount-targets.ts";
+import { guardRoot, resolveMounts } from "./mount-targets.ts";
 import { type ContainerFacts, mountsOf, ociConfig } from "./oci-config.ts";
 import { findProgram } from "./programs.ts";
 import { entersUserNamespace } from "./user-namespace.ts";
@@ -62,7 +62,7 @@ export async function createContainer(monitor: MonitorInit, { root, volumeLock }
     const user = findUser(init.user ?? "", readUserFiles(rootPath));
     const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
     const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices, appArmorProfile };
-    await checkMountTargets(rootPath, mountsOf(init, facts)); // before a volume is filled through a hostile link
+    await resolveMounts(rootPath, mountsOf(init, facts)); // fails before a volume is filled through a hostile link
     const mounts: MountInit[] = [];
     for (const mount of init.mounts ?? [])
       mounts.push(mount.type === "volume" ? await prepareVolume(mount, folder, volumeLock) : mount);
@@ -103,10 +103,14 @@ async function prepareVolume(mount: VolumeInit, folder: string, lock: KeyedLock)
 
 async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
   const config = ociConfig(monitor.init, facts);
-  await checkMountTargets(facts.rootPath, config.mounts); // the filled volumes can contain links too
-  writeFileSync(join(monitor.folder, "config.json"), JSON.stringify(config), { mode: 0o600 });
-  const pid = await startMonitor(monitor);
-  checkRoot(facts.rootPath, pid);
+  const resolved = await resolveMounts(facts.rootPath, config.mounts);
+  const pid = await guardRoot(facts.rootPath, resolved, (mounts) => {
+    writeFileSync(join(monitor.folder, "config.json"), JSON.stringify({ ...config, mounts }), {
+      mode: 0o600,
+    });
+    return startMonitor(monitor);
+  });
+  checkGroups(facts.user, pid);
   return pid;
 }
 

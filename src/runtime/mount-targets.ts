@@ -1,10 +1,13 @@
 // The OCI runtime follows symbolic links in a mount's target, and an image or a container can plant such links. With a volume on top of
 // /, /dev, /proc or /sys, the runtime would trust the attacker's files while it still has all privileges (CVE-2025-31133).
 //
-// So every start first resolves the targets as the runtime will. A running container that shares a volume could still swap a link after
-// this check. That gains it nothing below /, because the kernel's file systems are mounted last, and the root is verified before the start.
+// So every start resolves the targets first, and gives the runtime paths without links. It resolves a path several times, and could
+// otherwise be tricked into making a different mount read-only. A running container that shares a volume can still swap in a link
+// afterwards. Against that, the kernel's file systems are mounted last, and `guardRoot` protects /.
 
-import { statSync } from "node:fs";
+import { isUtf8 } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import { mkdirSync, rmdirSync, statSync } from "node:fs";
 import { readlink } from "node:fs/promises";
 import { join, relative, resolve } from "node:path";
 import { WeftError } from "../core/index.ts";
@@ -20,6 +23,8 @@ export interface OciMount {
 
 /** A mount point in the container, and the host path that shows the same files. A new file system has none. */
 interface Mounted {
+  /** The target as it was requested. */
+  readonly destination: string;
   readonly point: string;
   readonly source: string | undefined;
 }
@@ -33,25 +38,71 @@ export function isReservedPath(path: string): boolean {
   return normal === "/" || kernelFolders.some((directory) => isWithin(normal, directory));
 }
 
-/** Throws INVALID_OPTION if a link redirects one of `mounts`, which are in the runtime's order, to a reserved path. */
-export async function checkMountTargets(root: string, mounts: readonly OciMount[]): Promise<void> {
-  const mounted: Mounted[] = [{ point: "/", source: asBytes(root) }];
-  for (const { destination, type, source } of mounts.filter((mount) => !isReservedPath(mount.destination))) {
-    const point = await resolveTarget(asBytes(destination), mounted);
-    if (point === undefined || isReservedPath(point))
-      throw new WeftError(
-        "INVALID_OPTION",
-        `cannot mount at ${JSON.stringify(destination)}: ${point === undefined ? "the path cannot be resolved in the container" : `a symbolic link in the container redirects it to ${JSON.stringify(point)}`}. Use another target or a trusted image`,
-      );
-    mounted.push({ point, source: type === "bind" && source !== "" ? asBytes(source) : undefined });
+/** Returns `mounts`, which are in the runtime's order, with resolved targets. Throws INVALID_OPTION for a link to a reserved path. */
+export async function resolveMounts(root: string, mounts: readonly OciMount[]): Promise<readonly OciMount[]> {
+  const mounted: Mounted[] = [{ destination: "/", point: "/", source: asBytes(root) }];
+  const resolved: OciMount[] = [];
+  for (const mount of mounts) {
+    if (isReservedPath(mount.destination)) {
+      resolved.push(mount);
+      continue;
+    }
+    // A nested mount follows its parent, so that links cannot separate a read-only subdirectory from it.
+    const destination = asBytes(resolve(mount.destination));
+    const parent = mounted.findLast((one) => isWithin(destination, one.destination));
+    const point = await safePath(
+      join(parent?.point ?? "/", relative(parent?.destination ?? "/", destination)),
+      mounted,
+    );
+    mounted.push({
+      destination,
+      point,
+      source: mount.type === "bind" && mount.source !== "" ? asBytes(mount.source) : undefined,
+    });
+    resolved.push({ ...mount, destination: Buffer.from(point, "latin1").toString() });
+  }
+  for (const file of ["/etc/passwd", "/etc/group"]) await safePath(file, mounted); // the runtime reads these
+  return resolved;
+}
+
+/**
+ * Calls `create`, which returns the container's PID, and throws LAUNCH if a mount has covered `root`. Only a mount inside another one
+ * can be raced. In that case, the runtime is made to mount a directory that only the real root has, so it fails before it sets up /dev.
+ */
+export async function guardRoot(
+  root: string,
+  mounts: readonly OciMount[],
+  create: (mounts: readonly OciMount[]) => Promise<number>,
+): Promise<number> {
+  const at = mounts.findIndex(({ destination }) => isReservedPath(destination));
+  const own = mounts.slice(0, at);
+  const isNested = (mount: OciMount) =>
+    own.some((other) => other !== mount && isWithin(mount.destination, other.destination));
+  if (!own.some(isNested)) return create(mounts);
+
+  const source = join(root, `.weft-${randomUUID()}`);
+  mkdirSync(source);
+  try {
+    const pid = await create(
+      mounts.toSpliced(at, 0, { destination: "/sys", type: "bind", source, options: ["bind"] }),
+    );
+    // In a user namespace, runc opens all sources in advance. The launcher reports a process that has exited.
+    const actual = statSync(`/proc/${pid}/root`, { throwIfNoEntry: false });
+    if (actual === undefined || actual.dev === statSync(root).dev) return pid;
+    throw new WeftError("LAUNCH", "a symbolic link in a volume redirected a mount to the container's root");
+  } finally {
+    rmdirSync(source);
   }
 }
 
-/** Throws LAUNCH unless the created container with this PID has `root` as its root directory. */
-export function checkRoot(root: string, pid: number): void {
-  const actual = statSync(`/proc/${pid}/root`, { throwIfNoEntry: false }); // the launcher reports a process that has exited
-  if (actual !== undefined && actual.dev !== statSync(root).dev)
-    throw new WeftError("LAUNCH", "a symbolic link in a volume redirected a mount to the container's root");
+async function safePath(path: string, mounted: readonly Mounted[]): Promise<string> {
+  const point = await resolveTarget(path, mounted);
+  if (point !== undefined && !isReservedPath(point) && isUtf8(Buffer.from(point, "latin1"))) return point;
+  const where = point === undefined ? "a path that cannot be resolved" : JSON.stringify(point);
+  throw new WeftError(
+    "INVALID_OPTION",
+    `cannot use ${JSON.stringify(path)} in the container: a symbolic link redirects it to ${where}. Remove the link, or mount at another path`,
+  );
 }
 
 async function resolveTarget(target: string, mounted: readonly Mounted[]): Promise<string | undefined> {

@@ -17,6 +17,13 @@ test("an image cannot map a numeric user or group to root", () =>
       ["0:0", "0 0"],
     ] as const)
       assert.deepEqual(await scene.shell("echo $(id -u) $(id -G)", { rootfs, user }), [0, ids]);
+
+    // Go trims this character from a line, and JavaScript does not. A runtime that does no lookup starts the container.
+    writeFileSync(join(rootfs, "etc/group"), "\u00851000:x:0:\n");
+    const outcome = await scene
+      .shell("id -G", { rootfs, user: "1000:1000" })
+      .then(([, output]) => output, String);
+    assert.match(outcome, /^1000$|maps a numeric group to group 0/);
   }));
 
 test("read-only also covers submounts and /etc/hosts", () =>

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { checkMountTargets, checkRoot } from "../../src/runtime/mount-targets.ts";
+import { resolveMounts } from "../../src/runtime/mount-targets.ts";
 import { bind } from "../../src/runtime/oci-config.ts";
+import { findRuntime } from "../../src/runtime/programs.ts";
 import { makeBusyboxRoot } from "./busybox-root.ts";
 import { shell, withLauncher } from "./launcher-scene.ts";
 
@@ -22,6 +23,8 @@ const cases: readonly (readonly [Readonly<Record<string, string>>, string, boole
   [{ "root/v": "missing/../dev" }, "/v", false],
   [{ "root/v": "/proc/self/root" }, "/v", false],
   [{ "root/v": "\xff", "root/\xff": "/dev" }, "/v", false],
+  [{ "root/v": "\xff" }, "/v", false],
+  [{ "root/etc": "/proc/self/root" }, "/v", false],
   [{ "root/v": "v" }, "/v", false],
   [{ "volume/v": "/dev" }, "/data/v", false],
   [{ "root/v": "/data/w", "volume/w": ".." }, "/v", false],
@@ -34,7 +37,7 @@ test("rejects a mount that links redirect to /, /dev, /proc or /sys", async (t) 
     for (const name of ["root/data", "volume"]) mkdirSync(join(directory, name), { recursive: true });
     for (const [path, link] of Object.entries(links))
       symlinkSync(Buffer.from(link, "latin1"), Buffer.from(join(directory, path), "latin1"));
-    const check = checkMountTargets(join(directory, "root"), [
+    const check = resolveMounts(join(directory, "root"), [
       bind(join(directory, "volume"), "/data", []),
       bind("", target, []),
     ]);
@@ -42,10 +45,61 @@ test("rejects a mount that links redirect to /, /dev, /proc or /sys", async (t) 
   }
 });
 
-test("detects a root directory on another file system", () => {
-  checkRoot("/", process.pid);
-  assert.throws(() => checkRoot("/proc", process.pid), { code: "LAUNCH" });
-});
+test("a link that changes its meaning after the mount cannot make a read-only mount writable", () =>
+  withLauncher(async (scene) => {
+    const rootfs = makeBusyboxRoot(scene.folder);
+    for (const path of ["a", "b", "p/q/r", "../host/sub"]) mkdirSync(join(rootfs, path), { recursive: true });
+    for (const [path, link] of Object.entries({ "a/x": "/p/q/r", "p/b": "/a", data: "/a/x/../../b" }))
+      symlinkSync(link, join(rootfs, path));
+    const mount = (path: string, readOnly: boolean) =>
+      ({
+        type: "bind",
+        source: join(scene.folder, "host", path),
+        target: join("/data", path),
+        readOnly,
+      }) as const;
+    for (const [mounts, expected] of [
+      [[mount("", true)], 1],
+      [[mount("", false), mount("sub", true)], 1],
+      [[mount("", false)], 0],
+    ] as const) {
+      const [status] = await scene.shell("touch /a/sub/file", {
+        rootfs,
+        mounts: [{ type: "volume", target: "/b" }, ...mounts],
+      });
+      assert.equal(status, expected);
+    }
+  }));
+
+test("a link that is swapped in after the check reaches neither /dev nor the host", (t) =>
+  withLauncher(async (scene) => {
+    const rootfs = makeBusyboxRoot(scene.folder);
+    const at = (name: string) => join(scene.folder, name);
+    for (const name of ["shared", "evil", "host", "bin"]) mkdirSync(at(name));
+    symlinkSync(at("host"), at("evil/dev"));
+    mkdirSync(at("evil/data"));
+    symlinkSync("/", at("evil/data/sub"));
+    writeFileSync(
+      at("bin/runc"),
+      `#!/bin/sh\ncase "$*" in *create*) mv ${at("link")} ${at("shared/sub")};; esac\nexec ${findRuntime()} "$@"`,
+      { mode: 0o755 },
+    );
+    const { PATH } = process.env;
+    process.env.PATH = `${at("bin")}:${PATH}`;
+    t.after(() => Object.assign(process.env, { PATH }));
+    const race = (link: string) => {
+      rmSync(at("shared/sub"), { force: true });
+      symlinkSync(link, at("link"));
+      const mounts = [
+        { type: "bind", source: at("shared"), target: "/data" },
+        { type: "bind", source: at("evil"), target: "/data/sub" },
+      ] as const;
+      return scene.shell("test -c /dev/null -a ! -e /dev/data", { rootfs, mounts });
+    };
+    assert.deepEqual(await race("/dev"), [0, ""]);
+    await assert.rejects(race("/"), { code: "LAUNCH" });
+    assert.deepEqual(readdirSync(at("host")), []);
+  }));
 
 test("checks the targets before filling a volume, after filling it, and at each restart", () =>
   withLauncher(async (scene) => {
