@@ -18,6 +18,7 @@ const sshOptions = [
   "RequestTTY=no", // a terminal would change the bytes
   "RemoteCommand=none",
   "ClearAllForwardings=yes", // the user's own session may hold these ports
+  "ForwardAgent=no", // a compromised host could log in elsewhere with the user's keys
   "ConnectTimeout=30",
   "ServerAliveInterval=15", // ssh gives a silent host up after three of these
 ].flatMap((option) => ["-o", option]);

@@ -32,6 +32,7 @@ test("ssh gets the host after --, checks host keys as the user has configured, a
     assert.match(command ?? "", / -p 23 -- me@east sudo -n weft __connect$/);
     assert.doesNotMatch(command ?? "", /HostKey|KnownHosts|BatchMode|Agent/);
     assert.match(command ?? "", /ClearAllForwardings=yes/);
+    assert.match(command ?? "", /-o ForwardAgent=no/);
     assert.match(completion ?? "", /BatchMode=yes/);
     assert.deepEqual(more, []);
   }));
