@@ -85,8 +85,7 @@ function readJson(text: string): PluginAddress {
   const { CAFile, CertFile, KeyFile, InsecureSkipVerify } = TLSConfig;
   const read = (file: unknown) =>
     file === undefined || file === "" ? undefined : readFileSync(String(file));
-  const ca = read(CAFile);
-  // Without an authority there is nothing to check against. Docker does not check then either.
-  const rejectUnauthorized = ca !== undefined && InsecureSkipVerify !== true;
+  const ca = read(CAFile); // undefined selects the default root CAs
+  const rejectUnauthorized = InsecureSkipVerify !== true;
   return { ...address, tls: { ca, cert: read(CertFile), key: read(KeyFile), rejectUnauthorized } };
 }

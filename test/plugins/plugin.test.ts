@@ -93,7 +93,8 @@ test("a plugin with TLS is checked by the authority in its file, if there is one
     return plugin().activate("NetworkDriver");
   };
   await attempt({ CAFile: join(root, "own.pem") });
-  await attempt({});
+  await assert.rejects(attempt({}), { code: "PLUGIN_UNREACHABLE", message: /self.signed certificate/ });
+  await attempt({ InsecureSkipVerify: true });
   await attempt({ CAFile: join(root, "other.pem"), InsecureSkipVerify: true });
   await assert.rejects(attempt({ CAFile: join(root, "other.pem") }), {
     code: "PLUGIN_UNREACHABLE",
