@@ -15,6 +15,10 @@ import { devicesOf } from "./service-volumes.ts";
 /** Returns the fields of a task's command, except for its arguments and mounts. */
 export function processOf(service: ComposeValue, origin: StackOrigin) {
   const limits = service.get("deploy")?.get("resources")?.get("limits");
+  const privileged = service.get("privileged");
+  const Privileged = privileged?.flag();
+  if (Privileged)
+    privileged?.warn("this gives the service root access to its nodes, although Swarm ignores the key");
   return {
     Env: environmentOf(service, origin),
     WorkingDir: service.get("working_dir")?.text(),
@@ -26,7 +30,7 @@ export function processOf(service: ComposeValue, origin: StackOrigin) {
     CapAdd: service.get("cap_add")?.texts(),
     CapDrop: service.get("cap_drop")?.texts(),
     Ulimits: service.get("ulimits")?.entries().map(ulimitOf),
-    Privileged: service.get("privileged")?.flag(),
+    Privileged,
     SecurityOpt: service.get("security_opt")?.items().flatMap(securityOptionOf),
     Devices: devicesOf(service.get("devices")),
     Memory: firstOf(limits?.get("memory"), service.get("mem_limit"))?.bytes(),

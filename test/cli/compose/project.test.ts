@@ -80,7 +80,7 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
     `${command}.Devices.1`,
     { Source: "/dev/b", Target: "/c", Permissions: "r" },
   ],
-  ["privileged: true", `${command}.Privileged`, true],
+  ["privileged: false", `${command}.Privileged`, false],
   ["security_opt: ['no-new-privileges:true']", `${command}.SecurityOpt`, ["no-new-privileges=true"]],
   [
     "mem_limit: 1g\n    deploy: { resources: { limits: { memory: 1.5G } } }",
@@ -162,6 +162,12 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
   ],
   ["configs: [{ source: a, mode: 755 }]\nconfigs: { a: { content: b } }", "Services.0.Configs.0.Mode", 0o755],
 ];
+
+test("privileged: true takes effect with one warning", async () => {
+  const { at, remarks } = await read({ "a.yml": web("privileged: true") });
+  assert.equal(at(`${command}.Privileged`), true);
+  assert.match(remarks, /^.*privileged.*root access to its nodes.*$/);
+});
 
 test("the keys of real files have their effect, without a warning", async () => {
   for (const [line, field, value] of keys) {
