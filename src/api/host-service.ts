@@ -15,8 +15,6 @@ import type {
   EngineAdd,
   EngineChanges,
   Event,
-  ExecCall,
-  ExecCreate,
   Exposure,
   Filters,
   Finding,
@@ -370,8 +368,6 @@ export interface HostOperations {
    * restart.
    */
   attachSandbox(reference: string): Promise<SandboxConsole>;
-  /** Returns how to start an additional program in a sandbox. Throws SANDBOX_NOT_RUNNING. */
-  execSandbox(reference: string, request: ExecCreate): Promise<ExecCall>;
   /** Throws SANDBOX_NOT_RUNNING. */
   sandboxProcesses(reference: string): Promise<readonly SandboxProcess[]>;
 

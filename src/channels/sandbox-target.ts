@@ -1,7 +1,8 @@
 import type { ChannelAttach, HostOperations } from "../api/index.ts";
 import type { ContainerManager, ContainerRecord, ContainerRegistry } from "../containers/index.ts";
+import { execCall } from "../containers/index.ts";
 import { type AttachedProcess, type Clock, type Id, type TerminalSize, WeftError } from "../core/index.ts";
-import { CommandStreams, execAttached, resizeTerminal } from "../runtime/index.ts";
+import { CommandStreams, execAttached, type Launcher, resizeTerminal } from "../runtime/index.ts";
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
 
@@ -9,7 +10,8 @@ import type { ChannelTarget } from "./serve-channel.ts";
 export interface SandboxParts {
   readonly registry: Pick<ContainerRegistry, "find" | "require">;
   readonly manager: Pick<ContainerManager, "openSandboxes" | "killSandbox">;
-  readonly host: Pick<HostOperations, "execSandbox" | "attachSandbox" | "waitSandbox">;
+  readonly host: Pick<HostOperations, "attachSandbox" | "waitSandbox">;
+  readonly launcher: Pick<Launcher, "exec">;
   readonly clock: Clock;
 }
 
@@ -18,7 +20,7 @@ export function sandboxTarget(parts: SandboxParts, { id, name }: ContainerRecord
   netnsOf(parts, id);
   return {
     exec: async (request, terminal) =>
-      execAttached(await parts.host.execSandbox(id, request), terminal, parts.clock),
+      execAttached(execCall(parts.launcher, parts.registry.require(id), request), terminal, parts.clock),
     attach: (request) => attachCommand(parts, id, request),
     connect: async (port) => connectPort(netnsOf(parts, id), port, `sandbox ${name}`),
   };

@@ -30,7 +30,6 @@ const topLevel: Advice = {
 const run: Advice = {
   "--platform": "weft pulls the image for this host's architecture",
   "--disable-content-trust": "weft follows the host's /etc/containers/policy.json",
-  "--health-start-interval": "weft checks a starting command twice a second",
   "--log-driver": oneLogFormat,
   "--label-file": "use --label for each label",
   "--volume-driver --volumes-from":
@@ -54,7 +53,6 @@ const service: Advice = {
     "a rollback follows the options of updates, such as --update-delay",
   "--update-max-failure-ratio": "the first task that fails leads to the --update-failure-action",
   "--restart-window": "weft counts a task that ran for 5 minutes as a success",
-  "--health-start-interval": "weft checks a starting task twice a second",
   "--max-concurrent": "weft has no jobs: use --restart-condition none for tasks that run once",
   "--group --group-add --group-rm": "a task has one group: use --user USER:GROUP",
   "--log-driver": oneLogFormat,

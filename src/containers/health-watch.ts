@@ -1,8 +1,9 @@
 import type { SandboxState } from "../api/index.ts";
 import type { Clock, Id } from "../core/index.ts";
-import { type Container, execWithOutput, type Launcher } from "../runtime/index.ts";
+import type { Container, Launcher } from "../runtime/index.ts";
+import { checkRunner } from "./container-exec.ts";
 import type { ContainerRecord } from "./container-record.ts";
-import { type Checked, Health, wholeCheck } from "./health.ts";
+import { Health, wholeCheck } from "./health.ts";
 
 type Status = NonNullable<SandboxState["Health"]>;
 
@@ -33,8 +34,7 @@ export class HealthWatch {
       if (this.#watches.get(id) === watch) this.#watches.delete(id);
     };
     run.exited.then(end, end);
-    const exec: Checked["exec"] = async (command, signal, onOutput) =>
-      execWithOutput(this.#launcher.exec(id, run.process, { command }), signal, onOutput);
+    const exec = checkRunner(this.#launcher, id, run.process);
     const health = new Health({ exec }, check, this.#clock);
     const follow = async ({ signal } = watch.end) => {
       for (let Message = await health.untilHealthy(signal); ; Message = await health.untilUnhealthy(signal)) {

@@ -2,24 +2,28 @@ import { stripVTControlCharacters } from "node:util";
 import type { HealthCheck } from "../api/index.ts";
 import { type Clock, compact, messageOf, unprintable } from "../core/index.ts";
 
-/** A health check with all its fields. */
+/** A health check with all its fields. A `StartInterval` of 0 selects the default backoff. */
 export type WholeCheck = { readonly [Field in keyof HealthCheck]-?: NonNullable<HealthCheck[Field]> };
 
 /** Returns a check in which the image and the defaults give what a user has left out. Undefined if there is nothing to run. */
 export function wholeCheck(own: HealthCheck = {}, ofImage: HealthCheck = {}): WholeCheck | undefined {
-  const defaults = { Args: [], Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0 };
+  const defaults = { Args: [], Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0, StartInterval: 0 };
   const check = { ...defaults, ...compact(ofImage), ...compact(own) };
   return check.Args.length === 0 ? undefined : check;
 }
 
 /** A running container in which a check can run. */
 export interface Checked {
-  /** Runs a program, passes its stdout and stderr to `onOutput`, and returns its exit code. */
-  exec(args: readonly string[], signal: AbortSignal, onOutput: (chunk: Uint8Array) => void): Promise<number>;
+  /** Runs one check and passes its stdout and stderr to `onOutput`. Settles as runCheck() does. */
+  exec(
+    args: readonly string[],
+    signal: AbortSignal,
+    onOutput: (chunk: Uint8Array) => void,
+  ): Promise<number | null>;
 }
 
-/** How often a starting container is checked at least, in ms. A task gets connections sooner than its interval would allow. */
-const startIntervalMs = 500;
+/** Fast starters get traffic early, and slow ones are not slowed further by checks. */
+const startBackoff = { firstMs: 500, factor: 1.5, maxMs: 5000 };
 /** How much of the end of a failed check's output is reported. It has to fit into a task's status message. */
 const maxOutputBytes = 300;
 
@@ -38,11 +42,15 @@ export class Health {
   /** Waits for the first success. Returns the reason if the start period and all retries have passed without one. */
   async untilHealthy(signal: AbortSignal): Promise<string | undefined> {
     const { StartPeriod, Interval, Retries } = this.#check;
-    const end = this.#clock.monotonic() + (StartPeriod + Interval * Retries) * 1000;
+    const periodEnd = this.#clock.monotonic() + StartPeriod * 1000;
+    const end = periodEnd + Interval * Retries * 1000;
     for (let attempt = 1; ; attempt++) {
       const failure = await this.#failure(signal);
       if (failure === undefined || (attempt >= Retries && this.#clock.monotonic() >= end)) return failure;
-      await this.#clock.sleep(Math.min(Interval * 1000, startIntervalMs), signal);
+      await this.#clock.sleep(
+        startDelayMs(this.#check, attempt, periodEnd - this.#clock.monotonic()),
+        signal,
+      );
     }
   }
 
@@ -64,6 +72,7 @@ export class Health {
 
   async #failure(signal: AbortSignal): Promise<string | undefined> {
     const { Args, Timeout } = this.#check;
+    signal.throwIfAborted();
     const over = new AbortController();
     const end = () => over.abort();
     signal.addEventListener("abort", end);
@@ -71,14 +80,14 @@ export class Health {
     const keepTail = (chunk: Uint8Array) => {
       output = Buffer.concat([output, chunk]).subarray(-maxOutputBytes);
     };
+    this.#clock.sleep(Timeout * 1000, over.signal).then(end, end);
     try {
-      const failure = await Promise.race([
-        this.#container.exec(Args, over.signal, keepTail).then(
-          (status) => (status === 0 ? undefined : `exited with code ${status}`),
-          (error: unknown) => `could not run: ${messageOf(error)}`,
-        ),
-        this.#clock.sleep(Timeout * 1000, over.signal).then(() => `took more than ${Timeout} s`),
-      ]);
+      // Waits for the cleanup even after a timeout, so checks never overlap.
+      const failure = await this.#container.exec(Args, over.signal, keepTail).then(
+        (status) => (status === 0 ? undefined : `exited with code ${status ?? "unknown"}`),
+        (error: unknown) =>
+          over.signal.aborted ? `took more than ${Timeout} s` : `could not run: ${messageOf(error)}`,
+      );
       signal.throwIfAborted();
       if (failure === undefined) return undefined;
       const detail = printableLine(output.toString());
@@ -88,6 +97,17 @@ export class Health {
       end();
     }
   }
+}
+
+/** Returns the delay after a failed startup check. As in Docker, `StartInterval` applies only during the start period. */
+function startDelayMs(
+  { Interval, StartInterval }: WholeCheck,
+  attempt: number,
+  periodLeftMs: number,
+): number {
+  if (StartInterval > 0 && periodLeftMs > 0) return Math.min(StartInterval * 1000, periodLeftMs);
+  const { firstMs, factor, maxMs } = startBackoff;
+  return Math.min(firstMs * factor ** (attempt - 1), maxMs, Interval * 1000);
 }
 
 /** Flattens untrusted output into one line that is safe to print on a terminal. */

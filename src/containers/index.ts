@@ -4,12 +4,13 @@
 
 export type { CommandRunner } from "./command-lifecycle.ts";
 export { isPodmans } from "./container-engine.ts";
+export { checkRunner, execCall } from "./container-exec.ts";
 export { ContainerManager } from "./container-manager.ts";
 export type { Description } from "./container-networks.ts";
 export { containerProcesses } from "./container-process.ts";
-export { type ContainerRecord, requireCommand, requireProcess, volumesOf } from "./container-record.ts";
+export { type ContainerRecord, requireProcess, volumesOf } from "./container-record.ts";
 export { ContainerRegistry } from "./container-registry.ts";
-export { checkCapabilities, checkRequest, environmentOf, namespacesOf } from "./container-request.ts";
+export { checkCapabilities, checkRequest, namespacesOf } from "./container-request.ts";
 export {
   addressOf,
   type ContainerDetails,
@@ -20,7 +21,7 @@ export {
   summaryView,
 } from "./container-view.ts";
 export { endCommands } from "./end-commands.ts";
-export { Health, wholeCheck } from "./health.ts";
+export { type Checked, Health, wholeCheck } from "./health.ts";
 export { HealthWatch } from "./health-watch.ts";
 export { deafness, listenerFor, listenersIn, whyNotListening } from "./listening.ts";
 export { machinesIn } from "./machines-in.ts";

@@ -316,7 +316,7 @@ async function open(
   });
   undo.push(() => agent.close());
   undo.push(() => (options.isShuttingDown?.() === true ? agent.stopWriters() : undefined));
-  const channels = new HostChannels({ node, executors, registry, manager, host, clock });
+  const channels = new HostChannels({ node, executors, registry, manager, launcher, host, clock });
   undo.push(() => channels.close());
   const explain = new HostExplain({ ...parts, node, prober, host, events, hostNetns, random }, ending.signal);
   await engines.restore();

@@ -56,12 +56,6 @@ export class EngineApi {
     return this.#call("POST", path, body, signal);
   }
 
-  /** Starts a program, and returns its multiplexed output, which the caller has to consume. */
-  async run(path: string, signal: AbortSignal): Promise<AsyncIterable<Buffer>> {
-    const response = await this.#answerTo(this.#request("POST", path, signal), "{}");
-    return this.#accepted(response, `POST ${path}`);
-  }
-
   /** Starts a program, and returns the connection that carries its input and its output. Each direction can end by itself. */
   async hijack(path: string, body: unknown): Promise<Duplex> {
     const upgrading = this.withHeaders({ connection: "Upgrade", upgrade: "tcp" });

@@ -61,28 +61,32 @@ export function isTag(name: string): boolean {
   return !name.includes("@");
 }
 
-/** A time in ns, as seconds. 0 means the default. */
+/** Converts nanoseconds to seconds, from 1 s to a day. Zero and invalid values select the default. */
 const Duration = z
   .number()
+  .positive()
+  .transform((ns) => Math.min(Math.max(ns / 1e9, 1), 86_400))
   .optional()
-  .transform((ns) => (ns ? Math.min(Math.max(ns / 1e9, 0.01), 86_400) : undefined));
+  .catch(undefined);
 
-/** Reads the field `Healthcheck` of an image's configuration (github.com/moby/docker-image-spec). */
+/** Reads the field `Healthcheck` of an image's configuration (github.com/moby/docker-image-spec). Never throws. */
 export const ImageHealth = z
   .object({
     Test: z.array(z.string()).nullish(),
     Interval: Duration,
     Timeout: Duration,
     StartPeriod: Duration,
-    Retries: z.int().min(0).optional(),
+    StartInterval: Duration,
+    Retries: z.int().min(1).optional().catch(undefined),
   })
   .nullish()
+  .catch(undefined)
   .transform((check) => {
     if (!check) return undefined;
-    const { Test, Retries, ...times } = check;
+    const { Test, ...fields } = check;
     const [form, ...words] = Test ?? [];
     const Args = form === "CMD-SHELL" ? ["/bin/sh", "-c", ...words] : words;
-    return HealthCheck.parse(compact({ Args, Retries: Retries || undefined, ...times }));
+    return HealthCheck.parse(compact({ Args, ...fields }));
   });
 
 const maxItems = 1024;

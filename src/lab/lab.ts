@@ -4,9 +4,9 @@ import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { WeftClient } from "../api/client/index.ts";
-import { defaultFolders, socketPath, systemClock, WeftError } from "../core/index.ts";
+import { defaultFolders, socketPath, systemClock, type TerminalSize, WeftError } from "../core/index.ts";
 import { lockHolder, mountPrivateFolder, requireRoot, unmountPrivateFolder } from "../kernel/index.ts";
-import { type ExecCall, type ExecInit, Launcher } from "../runtime/index.ts";
+import { type ExecCall, type ExecInit, type ExecProcess, execAttached, Launcher } from "../runtime/index.ts";
 import { diskOf, hostsFileOf, type LabNode, newNode, startNode } from "./lab-node.ts";
 import { nodesFileOf, readNodes, writeNodes } from "./nodes-file.ts";
 import { connectNode, createSwitch, disconnectNode, heal, lose, lossesOf, netnsFolder } from "./switch.ts";
@@ -103,8 +103,12 @@ export class Lab {
     return this.#hasEnded() ? new Map() : lossesOf(this.#run, name);
   }
 
-  /** Returns how to start a program on a node. Throws LAB_NOT_FOUND, LAB_ENDED, and as Launcher.exec does. */
-  exec(name: string, init: ExecInit): ExecCall {
+  /** Starts a process on a node. Throws LAB_NOT_FOUND, LAB_ENDED, and as Launcher.exec does. */
+  exec(name: string, init: ExecInit, size: TerminalSize): ExecProcess {
+    return execAttached(this.#execCall(name, init), init.terminal ? size : undefined);
+  }
+
+  #execCall(name: string, init: ExecInit): ExecCall {
     const { id, process } = this.#node(name);
     if (process === undefined)
       throw new WeftError(
@@ -123,7 +127,7 @@ export class Lab {
 
   /** Starts a node's daemon with `weft up`. Throws LAUNCH with the message of `weft up`, and as {@link exec} does. */
   async start(name: string): Promise<void> {
-    const { program, args, id, process } = this.exec(name, { command: ["weft", "up"] });
+    const { program, args, id, process } = this.#execCall(name, { command: ["weft", "up"] });
     const file = join(this.#folder, `${name}.json`);
     writeFileSync(file, JSON.stringify(process));
     try {

@@ -14,15 +14,16 @@ import {
   waitUntil,
 } from "../core/index.ts";
 import { closeFd, openPseudoTerminal, setTerminalSize } from "../kernel/index.ts";
+import type { ExecCall } from "./exec-process.ts";
 import { groupsBelow, hangUp, signalGroups } from "./hang-up.ts";
 import { PolledFile, writerOf } from "./open-file.ts";
 
-/** How to start a program in a container, as the API describes it; see ExecCall in exec-process.ts. */
-interface RuntimeCall {
-  readonly Program: string;
-  readonly Args: readonly string[];
-  readonly Id: string;
-  readonly Process: object;
+/** An additional process in a container on this host. */
+export interface ExecProcess extends AttachedProcess {
+  /** Returns its PID on the host. Undefined before it starts, and possibly once its exit code is available. */
+  pid(): Promise<number | undefined>;
+  /** Releases the daemon's resources for it and discards unread output. */
+  close(): Promise<void>;
 }
 
 /** The OCI runtime's process, and the streams by which it passes on those of the program. */
@@ -38,13 +39,13 @@ const startMs = 5000;
  * 127 if it cannot start, and the OCI runtime has written the reason to the output then. Throws KernelError.
  */
 export function execAttached(
-  { Program, Args, Id, Process }: RuntimeCall,
+  { program, args, id, process }: ExecCall,
   terminal: TerminalSize | undefined,
   clock: Clock = systemClock,
-): AttachedProcess {
+): ExecProcess {
   // Without this, the program could ask for the size before the runtime has copied it.
   const consoleSize = terminal && { height: terminal.rows, width: terminal.columns };
-  const processFile = new UnnamedFile(JSON.stringify({ ...Process, consoleSize }));
+  const processFile = new UnnamedFile(JSON.stringify({ ...process, consoleSize }));
   const log = new UnnamedFile("");
   const folder = mkdtempSync(join(tmpdir(), "weft-exec-")); // the runtime renames its file into place
   const pidFile = join(folder, "pid");
@@ -53,11 +54,11 @@ export function execAttached(
     processFile.close();
     log.close();
   };
-  const words = ["--log", log.path, ...Args, "--pid-file", pidFile, "--process", processFile.path, Id];
+  const words = ["--log", log.path, ...args, "--pid-file", pidFile, "--process", processFile.path, id];
   let runtime: Runtime;
   try {
     runtime =
-      terminal === undefined ? withPipes(Program, words) : withTerminal(Program, words, terminal, clock);
+      terminal === undefined ? withPipes(program, words) : withTerminal(program, words, terminal, clock);
   } catch (error) {
     closeFiles();
     throw error;
@@ -73,6 +74,11 @@ export function execAttached(
     exitStatus: () => status,
     kill: (signal) => void (signalGroups(groups(), signal) || child.kill(signal)), // until the program runs, the runtime keeps it
     leave: () => endProgram(child, groups, clock).finally(() => streams.input.destroy()),
+    pid: async () => pidIn(pidFile),
+    async close() {
+      await endProgram(child, groups, clock);
+      for (const pipe of child.stdio) pipe?.destroy();
+    },
   };
 }
 
@@ -127,9 +133,13 @@ async function statusOf(child: ChildProcess): Promise<number> {
 /** Returns the program's process group. The group can outlive its first process, and the runtime waits for all that hold the output. */
 function groupsOf(runtime: ChildProcess, pidFile: string): readonly number[] {
   const led = groupsBelow(runtime.pid);
-  if (led.length > 0 || !existsSync(pidFile)) return led;
-  const pid = Number(readFileSync(pidFile, "latin1"));
+  const pid = pidIn(pidFile);
+  if (led.length > 0 || pid === undefined) return led;
   return existsSync(`/proc/${pid}`) ? [] : [pid]; // another process may have got the number
+}
+
+function pidIn(file: string): number | undefined {
+  return existsSync(file) ? Number(readFileSync(file, "latin1")) : undefined;
 }
 
 /** Ends the program, and then the runtime. SIGKILL for the runtime alone would leave the program in the container. */

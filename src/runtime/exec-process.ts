@@ -1,10 +1,5 @@
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { finished } from "node:stream/promises";
-import { UnnamedFile } from "../core/index.ts";
 import { ownCapabilities } from "./capabilities.ts";
 import { findUser, readUserFiles } from "./container-user.ts";
-import { groupsBelow, signalGroups } from "./hang-up.ts";
 import type { ociConfig } from "./oci-config.ts";
 
 /** An additional program to run in a container. A missing field has the same value as for the container's command. */
@@ -53,37 +48,4 @@ export function execProcess(config: string, pid: number, init: ExecInit): object
     user: user === undefined ? process.user : { uid: user.uid, gid: user.gid, additionalGids: user.groups },
     capabilities: { bounding: names, permitted: held, effective: held },
   };
-}
-
-/**
- * Runs a program in a container without input, passes its stdout and stderr to `onOutput`, and returns its exit code. `signal` kills
- * the program. Rejects if the OCI runtime cannot be started.
- */
-export async function execWithOutput(
-  { program, args, id, process: wanted }: ExecCall,
-  signal: AbortSignal,
-  onOutput: (chunk: Uint8Array) => void,
-): Promise<number> {
-  signal.throwIfAborted();
-  const file = new UnnamedFile(JSON.stringify(wanted));
-  const runtime = spawn(program, [...args, "--process", file.path, id], {
-    stdio: ["ignore", "pipe", "pipe"],
-  });
-  const pipes = [runtime.stdout, runtime.stderr];
-  for (const pipe of pipes) pipe.on("data", onOutput);
-  // SIGKILL for the runtime would leave the program in the container.
-  const kill = () => {
-    if (!signalGroups(groupsBelow(runtime.pid), "SIGKILL")) runtime.kill("SIGTERM");
-  };
-  signal.addEventListener("abort", kill);
-  try {
-    const [status] = await once(runtime, "exit");
-    // A background process may hold the pipes open, so only a failure waits for the rest of the output.
-    if (status !== 0) await Promise.allSettled(pipes.map((pipe) => finished(pipe, { signal })));
-    return typeof status === "number" ? status : 128;
-  } finally {
-    signal.removeEventListener("abort", kill);
-    for (const pipe of pipes) pipe.destroy();
-    file.close();
-  }
 }

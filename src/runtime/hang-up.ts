@@ -17,14 +17,17 @@ export async function hangUp(groups: readonly number[], clock: Clock): Promise<v
 
 /** Sends a signal to process groups. Returns false if none of them exists. */
 export function signalGroups(groups: readonly number[], signal: NodeJS.Signals | 0): boolean {
-  const reached = groups.filter((group) => {
-    try {
-      return group > 1 && process.kill(-group, signal); // 0 and 1 would mean weft itself, and all processes
-    } catch {
-      return false; // the group has ended
-    }
-  });
-  return reached.length > 0;
+  // Groups 0 and 1 would mean weft itself and all processes.
+  return groups.filter((group) => group > 1 && sendSignal(-group, signal)).length > 0;
+}
+
+/** Calls kill(2). Returns false if the target does not exist. */
+export function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
+  try {
+    return process.kill(pid, signal);
+  } catch {
+    return false; // already exited
+  }
 }
 
 /** Returns the process groups that the children of a process lead. An OCI runtime gives each program a group of its own. */

@@ -3,7 +3,7 @@
 // May import: cnm, kernel, core.
 
 export { appArmorState } from "./apparmor.ts";
-export { execAttached } from "./attached-exec.ts";
+export { type ExecProcess, execAttached } from "./attached-exec.ts";
 export { defaultCapabilities } from "./capabilities.ts";
 export { cgroupProblem } from "./cgroups.ts";
 export { CommandStreams, resizeTerminal } from "./command-streams.ts";
@@ -17,7 +17,7 @@ export type {
   SandboxNamespaces,
   UlimitInit,
 } from "./container-init.ts";
-export { type ExecCall, type ExecInit, execWithOutput } from "./exec-process.ts";
+export type { ExecCall, ExecInit } from "./exec-process.ts";
 export { hangUp } from "./hang-up.ts";
 export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.ts";
 export { type LogOptions, readLog } from "./log-reader.ts";
@@ -26,6 +26,7 @@ export { checkContainer } from "./oci-config.ts";
 export { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
 export { findExecutable, findProgram, findPrograms, type Programs } from "./programs.ts";
 export { removeTree } from "./remove-tree.ts";
+export { runCheck } from "./run-check.ts";
 export { parseSignal } from "./signals.ts";
 export { loggedMessage } from "./start-error.ts";
 export { readUntrustedFile } from "./untrusted-file.ts";

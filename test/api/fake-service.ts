@@ -6,7 +6,6 @@ import {
   type ContainerOperations,
   type EngineOperations,
   type Event,
-  type ExecCall,
   type ExplainOperations,
   type Flow,
   type HostOperations,
@@ -200,13 +199,6 @@ const sampleConsole: SandboxConsole = {
   OpenStdin: false,
 };
 
-const sampleExecCall: ExecCall = {
-  Program: "/usr/sbin/runc",
-  Args: ["exec"],
-  Id: id,
-  Process: { args: ["true"] },
-};
-
 const sampleProcess = {
   Pid: 7,
   ParentPid: 1,
@@ -379,7 +371,6 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     logs: () =>
       inTurn([Buffer.from(`${time} stdout F one\n${time} std`), Buffer.from("out P \xff\0\n", "latin1")]),
     attachSandbox: async () => sampleConsole,
-    execSandbox: async () => sampleExecCall,
     sandboxProcesses: async () => [sampleProcess],
     images: () => [sampleImage],
     image: () => sampleImage,

@@ -84,9 +84,15 @@ test("exec, run and attach use a channel if the daemon is remote", async (t) => 
   assert.deepEqual(starts, [true, false]);
 });
 
+test("exec uses a channel for a local daemon too, and does not need root", async () => {
+  const service = { sandboxChannel: () => channelTo({ exec: async () => cat(3) }) };
+  const { status, stdout } = await weft(["exec", "-i", "db", "cat"], { service, isRoot: false, input: "in" });
+  assert.deepEqual([status, stdout], [3, "in"]);
+});
+
 test("exec and logs go to a task of another node, but only for the name of a task", async () => {
   const service = {
-    execSandbox: noSandbox,
+    sandbox: noSandbox,
     logs: noSandbox,
     taskChannel: async () => channelTo({ exec: async () => cat(3) }),
   };

@@ -266,16 +266,11 @@ test("a failed backup leaves no file", () =>
     assert.deepEqual(readdirSync(folder), []);
   }));
 
-test("run, exec and attach need root, and check that before they send a request", async () => {
+test("run and attach need root, and check that before they send a request", async () => {
   const run = await weft(["run", "--rootfs", "/", "true"], { isRoot: false });
   assert.deepEqual(
     [run.status, run.stderr, run.calls],
     [125, "weft: weft run needs root to connect to the command: use sudo, or add --detach\n", []],
-  );
-  const exec = await weft(["exec", "db", "true"], { isRoot: false });
-  assert.deepEqual(
-    [exec.status, exec.stderr, exec.calls],
-    [125, "weft: weft exec needs root to enter the sandbox: use sudo\n", []],
   );
   const attach = await weft(["attach", "--no-stdin", "db"], { isRoot: false });
   assert.deepEqual(

@@ -5,23 +5,19 @@ import { test } from "node:test";
 import type { ContainerRecord } from "../../src/containers/container-record.ts";
 import { HealthWatch } from "../../src/containers/health-watch.ts";
 import { newId, systemClock, systemRandom } from "../../src/core/index.ts";
-import type { Container, Launcher } from "../../src/runtime/index.ts";
+import type { Container } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 
 test("a container's health follows its check both ways, until the container ends", async (t) => {
   const sick = join(temporaryFolder(t), "sick");
   const id = newId(systemRandom);
-  const call = {
-    program: "sh",
-    args: ["-c", `echo no database >&2; test ! -e ${sick}`, "sh"],
-    id,
-    process: {},
-  };
-  const watch = new HealthWatch({ exec: () => call as unknown as ReturnType<Launcher["exec"]> }, systemClock); // sh reads no process
+  const program = join(temporaryFolder(t), "runtime");
+  writeFileSync(program, `#!/bin/sh\necho no database >&2; test ! -e ${sick}`, { mode: 0o755 });
+  const watch = new HealthWatch({ exec: () => ({ program, args: [], id, process: {} }) }, systemClock);
   t.after(() => watch.close());
   let end = () => {};
-  const run = { exited: new Promise<void>((resolve) => (end = resolve)) } as unknown as Container; // the watch uses nothing else
+  const run = { process, exited: new Promise<void>((resolve) => (end = resolve)) } as unknown as Container; // the watch uses nothing else
   const withCheck = (Args: readonly string[]) =>
     ({ id, config: { Health: { Args, Interval: 0.01, Retries: 1 } } }) as ContainerRecord; // nor of the record
   const is = (status: string | undefined) =>

@@ -21,15 +21,37 @@ function healthOf(statuses: number[], fields: Partial<HealthCheck>, output: read
   return { clock, health: new Health({ exec }, check, clock) };
 }
 
-test("a starting task is checked more often than its interval says", async () => {
-  const { health, clock } = healthOf([1, 1, 1, 1, 0], {});
-  assert.deepEqual([await health.untilHealthy(signal), clock.now()], [undefined, 2000]);
+test("startup checks back off, unless a start interval applies", async () => {
+  for (const [fields, failures, elapsedMs] of [
+    [{}, 3, 500 + 750 + 1125],
+    [{}, 8, 10_390.625 + 2 * 5000],
+    [{ Interval: 0.6 }, 2, 500 + 600],
+    [{ StartPeriod: 60, StartInterval: 7 }, 3, 21_000],
+    [{ StartPeriod: 10, StartInterval: 7 }, 3, 7000 + 3000 + 1125],
+  ] as const) {
+    const { health, clock } = healthOf([...Array(failures).fill(1), 0], fields);
+    assert.deepEqual([await health.untilHealthy(signal), clock.now()], [undefined, elapsedMs]);
+  }
+});
+
+test("the next check waits for the cleanup of one that timed out", async () => {
+  const events: string[] = [];
+  const exec: Checked["exec"] = async (_args, timeout) => {
+    events.push("start");
+    await new Promise(setImmediate);
+    events.push("cleaned up");
+    throw timeout.reason;
+  };
+  const clock = { now: () => 0, monotonic: () => 0, sleep: async () => {} };
+  const health = new Health({ exec }, wholeCheck({ Args: ["check"], Retries: 2 }) ?? assert.fail(), clock);
+  assert.match(await health.untilUnhealthy(signal), /took more than 30 s/);
+  assert.deepEqual(events, ["start", "cleaned up", "start", "cleaned up"]);
 });
 
 test("a task has its start period and all retries to become healthy", async () => {
   const { health, clock } = healthOf([], { StartPeriod: 10, Interval: 2, Retries: 3 });
   assert.match((await health.untilHealthy(signal)) ?? "", /code 9/);
-  assert.equal(clock.now(), 16_000);
+  assert.equal(Math.floor(clock.now() / 1000), 16);
 });
 
 test("only failures in a row make a task unhealthy", async () => {

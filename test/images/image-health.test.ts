@@ -5,9 +5,18 @@ import { ImageConfiguration } from "../../src/images/image-record.ts";
 import { ImageHealth } from "../../src/images/index.ts";
 
 test("an image's health check is read in seconds, with Docker's defaults", () => {
-  const defaults = { Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0 };
+  const defaults = { Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0, StartInterval: 0 };
   for (const [Healthcheck, expected] of [
     [null, undefined],
+    [{ Test: 7 }, undefined],
+    [
+      { Test: ["CMD", "a"], Interval: -1, Timeout: "x", Retries: 1e99 },
+      { ...defaults, Args: ["a"] },
+    ],
+    [
+      { Test: ["CMD", "a"], Interval: 1, StartInterval: 1 },
+      { ...defaults, Args: ["a"], Interval: 1, StartInterval: 1 },
+    ],
     [{ Test: ["NONE"] }, undefined],
     [
       { Test: ["CMD", "check", "-q"], Interval: 0, Retries: 0 },
@@ -15,7 +24,14 @@ test("an image's health check is read in seconds, with Docker's defaults", () =>
     ],
     [
       { Test: ["CMD-SHELL", "a || b"], Interval: 2e9, Timeout: 1, StartPeriod: 1e18, Retries: 5 },
-      { Args: ["/bin/sh", "-c", "a || b"], Interval: 2, Timeout: 0.01, StartPeriod: 86_400, Retries: 5 },
+      {
+        ...defaults,
+        Args: ["/bin/sh", "-c", "a || b"],
+        Interval: 2,
+        Timeout: 1,
+        StartPeriod: 86_400,
+        Retries: 5,
+      },
     ],
   ])
     assert.deepEqual(wholeCheck({}, ImageHealth.parse(Healthcheck)), expected);

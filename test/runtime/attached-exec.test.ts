@@ -32,11 +32,7 @@ test("a program of a client has its streams, its terminal and its status, and en
         command,
         terminal: terminal !== undefined,
       });
-      const process = execAttached(
-        { Program: call.program, Args: call.args, Id: call.id, Process: call.process },
-        terminal,
-        clock,
-      );
+      const process = execAttached(call, terminal, clock);
       return { process, ...listen(process) };
     };
     const piped = start(shell("cat; echo err >&2; exit 3"));

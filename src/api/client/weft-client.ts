@@ -204,9 +204,6 @@ export class WeftClient extends BaseClient {
   /** Returns where a client on this host can connect to a sandbox's command. */
   readonly attachSandbox = (sandbox: string): Promise<api.SandboxConsole> =>
     this.json("POST", "/v1/sandboxes/{sandbox}/attach", { reference: sandbox });
-  /** Returns how a client on this host can start an additional program in a sandbox. */
-  readonly execSandbox = (sandbox: string, body: z.input<typeof api.ExecCreate>): Promise<api.ExecCall> =>
-    this.json("POST", "/v1/sandboxes/{sandbox}/exec", { reference: sandbox, body });
   /** Lists the processes in a sandbox. */
   readonly sandboxProcesses = (sandbox: string): Promise<readonly api.SandboxProcess[]> =>
     this.json("GET", "/v1/sandboxes/{sandbox}/processes", { reference: sandbox });

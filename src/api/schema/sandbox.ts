@@ -58,6 +58,9 @@ export const HealthCheck = z
     StartPeriod: Seconds.optional().meta({
       description: "Seconds after the start in which failures do not count. Default: 0.",
     }),
+    StartInterval: Seconds.min(0.01).optional().meta({
+      description: "Seconds between checks during the start period. Default: backs off from 0.5 to 5.",
+    }),
   })
   .meta({ id: "HealthCheck" });
 export type HealthCheck = z.infer<typeof HealthCheck>;
@@ -344,22 +347,6 @@ export const ExecCreate = z
   .meta({ id: "ExecCreate" });
 export type ExecCreate = z.infer<typeof ExecCreate>;
 export type ExecCreateInput = z.input<typeof ExecCreate>;
-
-/**
- * How to start an additional program, as root on the same host: run `Program Args… --process FILE Id`. FILE holds
- * Process as JSON.
- */
-export const ExecCall = z
-  .strictObject({
-    Program: z.string(),
-    Args: z.array(z.string()),
-    Id: z.string(),
-    Process: z
-      .record(z.string(), z.unknown())
-      .meta({ description: "The object `process` of the OCI runtime specification." }),
-  })
-  .meta({ id: "ExecCall" });
-export type ExecCall = z.infer<typeof ExecCall>;
 
 /** A process in a sandbox. */
 export const SandboxProcess = z

@@ -1,13 +1,9 @@
-import { spawn } from "node:child_process";
 import type { Command } from "commander";
 import type { Channel } from "../../api/client/index.ts";
 import type { ExecCreateInput } from "../../api/index.ts";
-import { isWeftError, startFailureIn, type TerminalSize, UnnamedFile } from "../../core/index.ts";
-import type { ExecCall } from "../../runtime/index.ts";
+import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
-import { endOf } from "../daemon-process/spawn-weft.ts";
-import { ExitError } from "../failures.ts";
-import { requireRoot, requireTerminal, runInForeground } from "../foreground/attach.ts";
+import { requireTerminal, runInForeground } from "../foreground/attach.ts";
 import { followProcess } from "../foreground/follow-process.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 import { processOptions } from "../options/sandbox-options.ts";
@@ -23,7 +19,6 @@ export function execCommand(command: Command, context: CliContext): void {
     .passThroughOptions()
     .addHelpText("after", examples)
     .action(async (name: string, args: readonly string[], options: ProcessValues) => {
-      if (!context.isRemote) requireRootToEnter(context);
       const program = await foregroundProgram(context, args, options);
       await withSandboxOrAnyTask(
         context,
@@ -55,30 +50,30 @@ async function execInSandbox(
   program: ForegroundProgram,
 ): Promise<void> {
   const { client } = context;
-  try {
-    if (context.isRemote) return await execByChannel(context, await client.sandboxChannel(sandbox), program);
-    await execInForeground(program, async (request) => {
-      const { Program, Args, Id, Process } = await client.execSandbox(sandbox, request);
-      return { program: Program, args: Args, id: Id, process: Process };
-    });
-  } catch (error) {
-    if (!isWeftError(error, "NO_COMMAND")) throw error;
-    // The sandbox has no container. The program gets its own, with the sandbox's network.
-    const Command = { ...program.request, OpenStdin: program.input };
-    await runInForeground(context, { NetworkMode: `container:${sandbox}`, AutoRemove: true, Command });
-  }
+  const { Config } = await client.sandbox(sandbox);
+  if (Config.Command !== undefined)
+    return execByChannel(context, await client.sandboxChannel(sandbox), program);
+  // A bare sandbox has no container to enter, so start one in its network namespace.
+  const Command = { ...program.request, OpenStdin: program.input };
+  await runInForeground(context, { NetworkMode: `container:${sandbox}`, AutoRemove: true, Command });
 }
 
 /** Has the daemon at the other end of a channel run a program, and closes the channel. Throws as followProcess() does. */
-async function execByChannel(
+function execByChannel(context: CliContext, channel: Channel, program: ForegroundProgram): Promise<void> {
+  const exec = (Size: TerminalSize) => channel.exec({ Program: program.request, Size });
+  return execInForeground(context, program, exec).finally(() => channel.close());
+}
+
+/** Connects the process that `exec` starts to the standard streams. Throws as followProcess() does. */
+export async function execInForeground(
   context: CliContext,
-  channel: Channel,
   { request, input }: ForegroundProgram,
+  exec: (size: TerminalSize) => AttachedProcess,
 ): Promise<void> {
   const signals = new SignalForwarder();
-  const start = (Size: TerminalSize) => {
-    const process = channel.exec({ Program: request, Size });
-    if (!input) process.input.end();
+  const start = (size: TerminalSize) => {
+    const process = exec(size);
+    if (!input) process.input.on("error", () => {}).end(); // it may have exited already
     return process;
   };
   try {
@@ -90,7 +85,6 @@ async function execByChannel(
     });
   } finally {
     signals.close();
-    channel.close();
   }
 }
 
@@ -128,11 +122,6 @@ export interface ForegroundProgram {
   readonly input: boolean;
 }
 
-/** Throws NO_ROOT unless this process can have the OCI runtime enter a container. */
-export function requireRootToEnter({ environment }: CliContext): void {
-  requireRoot(environment, "weft exec needs root to enter the sandbox: use sudo");
-}
-
 /** Returns the program that a command line asks for. Throws ExitError if `-it` has no terminal. */
 export async function foregroundProgram(
   context: CliContext,
@@ -145,47 +134,4 @@ export async function foregroundProgram(
   const Tty = wantsTty && stdin && stdout;
   if (wantsTty && !Tty) await context.printError("warning: --tty has no effect without a terminal");
   return { request: { Args: [...args], Env: [...EnvFile, ...Env], Tty, ...fields }, input: OpenStdin };
-}
-
-/**
- * Has the OCI runtime start a program in a container. `ask` returns how. Throws ExitError with the program's exit status
- * unless that is 0.
- */
-export async function execInForeground(
-  { request, input }: ForegroundProgram,
-  ask: (request: ExecCreateInput) => ExecCall | Promise<ExecCall>,
-): Promise<void> {
-  const signals = new SignalForwarder();
-  let status: number;
-  try {
-    status = await runCall(await ask(request), { input, Tty: request.Tty === true }, signals);
-  } finally {
-    signals.close();
-  }
-  if (status !== 0) throw new ExitError(status);
-}
-
-/** Returns the program's exit status, or Docker's number for a program that could not be started. */
-async function runCall(
-  { program, args, process, id }: ExecCall,
-  { input, Tty }: { readonly input: boolean; readonly Tty: boolean },
-  signals: SignalForwarder,
-): Promise<number> {
-  const processFile = new UnnamedFile(JSON.stringify(process));
-  const log = new UnnamedFile("");
-  try {
-    const words = ["--log", log.path, ...args, "--process", processFile.path, id];
-    signals.forwardTo((signal) => child.kill(signal));
-    const child = spawn(program, words, {
-      stdio: [input ? "inherit" : "ignore", "inherit", "inherit"],
-      // Otherwise Ctrl-C at the terminal would reach the program twice: from the kernel and from this process. With a
-      // terminal of its own, the program gets Ctrl-C as a key.
-      detached: !Tty,
-    });
-    const status = await endOf(child);
-    return startFailureIn(log.text()) ?? status;
-  } finally {
-    processFile.close();
-    log.close();
-  }
 }

@@ -8,6 +8,7 @@ import type { CliContext } from "../context.ts";
 import { requireLinux } from "../contexts/local-only.ts";
 import { localHost } from "../contexts/selected-daemon.ts";
 import { UsageError } from "../failures.ts";
+import { requireRoot } from "../foreground/attach.ts";
 import { processOptions } from "../options/sandbox-options.ts";
 import {
   addColumnFilter,
@@ -18,7 +19,7 @@ import {
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, count, splitAtEquals } from "../weft-command.ts";
-import { execInForeground, foregroundProgram, type ProcessValues, requireRootToEnter } from "./exec.ts";
+import { execInForeground, foregroundProgram, type ProcessValues } from "./exec.ts";
 import { addUiOptions, showUi, type UiOptions } from "./ui.ts";
 
 /** `weft lab`: hosts in containers on this machine, each with a weft daemon of its own. */
@@ -179,9 +180,9 @@ function execCommand(command: Command, context: CliContext): void {
     .passThroughOptions()
     .action(async (node: string, args: readonly string[], options: ProcessValues) => {
       const lab = await openLab(context);
-      requireRootToEnter(context);
+      requireRoot(context.environment, "weft lab exec needs root to enter the node: use sudo");
       const program = await foregroundProgram(context, args, options);
-      await execInForeground(program, (request) => lab.exec(node, execInit(request)));
+      await execInForeground(context, program, (size) => lab.exec(node, execInit(program.request), size));
     });
 }
 

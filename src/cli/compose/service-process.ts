@@ -63,6 +63,7 @@ export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Hea
     Timeout: check.get("timeout")?.seconds() || undefined,
     Retries: check.get("retries")?.count() || undefined,
     StartPeriod: check.get("start_period")?.seconds(),
+    StartInterval: check.get("start_interval")?.seconds() || undefined,
   };
   const test = check.get("test");
   const [form, ...words] = test?.form === "text" ? ["CMD-SHELL", test.text()] : (test?.texts() ?? []);

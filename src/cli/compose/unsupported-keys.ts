@@ -4,7 +4,7 @@ const likeDocker = "Docker's stacks ignore it too";
 const onlyWindows = "only Docker on Windows has it";
 
 /** The keys that ask for what weft does anyway, or that only describe something. */
-const needless = ["expose", "ports.name", "ports.app_protocol", "healthcheck.start_interval"];
+const needless = ["expose", "ports.name", "ports.app_protocol"];
 
 /** The keys of a service without which it still does its work, and what the user should know about each. */
 const ignored = new Map(

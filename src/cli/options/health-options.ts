@@ -22,6 +22,10 @@ export const healthOptions = {
     "--health-start-period <duration>",
     "Extra time for the first success (default: 0s)",
   ),
+  HealthStartInterval: time(
+    "--health-start-interval <time>",
+    "Time between checks in the start period (default: 0.5s to 5s)",
+  ),
 };
 
 /** Returns a health check with the options that the user gave. Undefined if there is no check and no option. */

@@ -5,8 +5,6 @@ import { join } from "node:path";
 import type {
   DriftItem,
   Engine,
-  ExecCall,
-  ExecCreate,
   Filters,
   Finding,
   HostOperations,
@@ -37,9 +35,7 @@ import type { ContainerManager, ContainerRegistry, HealthWatch } from "../../con
 import {
   type ContainerDetails,
   type ContainerRecord,
-  environmentOf,
   processView,
-  requireCommand,
   requireProcess,
   sandboxView,
   statusOf,
@@ -188,21 +184,6 @@ export class Host implements HostOperations {
       Tty: config.Command?.Tty === true,
       OpenStdin: config.Command?.OpenStdin === true,
     };
-  }
-
-  async execSandbox(reference: string, request: ExecCreate): Promise<ExecCall> {
-    const { registry, launcher } = this.#init;
-    const record = registry.find(reference);
-    requireCommand(record);
-    const { program, args, id, process } = launcher.exec(record.id, requireProcess(record), {
-      command: request.Args,
-      environment: environmentOf(request.Env),
-      terminal: request.Tty,
-      privileged: request.Privileged,
-      ...(request.User !== "" && { user: request.User }),
-      ...(request.WorkingDir !== "" && { cwd: request.WorkingDir }),
-    });
-    return { Program: program, Args: [...args], Id: id, Process: { ...process } };
   }
 
   async sandboxProcesses(reference: string): Promise<readonly SandboxProcess[]> {

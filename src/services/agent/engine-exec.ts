@@ -1,16 +1,9 @@
 import { type Duplex, Writable } from "node:stream";
 import { z } from "zod";
 import type { ExecCreate } from "../../api/index.ts";
-import {
-  type AttachedProcess,
-  type Clock,
-  type OutputPiece,
-  systemClock,
-  type TerminalSize,
-  waitUntil,
-} from "../../core/index.ts";
+import { type Clock, type OutputPiece, systemClock, type TerminalSize, waitUntil } from "../../core/index.ts";
 import type { EngineApi } from "../../engines/index.ts";
-import { hangUp } from "../../runtime/index.ts";
+import { type ExecProcess, hangUp } from "../../runtime/index.ts";
 import { outputPieces } from "./engine-messages.ts";
 
 const Created = z.object({ Id: z.string() });
@@ -27,7 +20,7 @@ export async function execByEngine(
   { Args: Cmd, Env, User, WorkingDir, Privileged }: ExecCreate,
   terminal: TerminalSize | undefined,
   clock: Clock = systemClock,
-): Promise<AttachedProcess> {
+): Promise<ExecProcess> {
   const tty = { Tty: terminal !== undefined, ConsoleSize: terminal && [terminal.rows, terminal.columns] };
   const streams = { AttachStdin: true, AttachStdout: true, AttachStderr: true };
   const config = { Cmd, Env, User, WorkingDir, Privileged, ...tty, ...streams };
@@ -50,7 +43,7 @@ interface ProgramParts {
 }
 
 /** A program that an engine has started. The engine's API cannot send it a signal, so weft does that by its pid. */
-class EngineProgram implements AttachedProcess {
+class EngineProgram implements ExecProcess {
   readonly input: Writable;
   readonly #parts: ProgramParts;
   readonly #status: Promise<number | null>;
@@ -102,6 +95,15 @@ class EngineProgram implements AttachedProcess {
     } finally {
       connection.destroy();
     }
+  }
+
+  async pid(): Promise<number | undefined> {
+    const { api, path } = this.#parts;
+    return (await api.get(`${path}/json`, Inspected)).Pid || undefined;
+  }
+
+  async close(): Promise<void> {
+    this.#parts.connection.destroy();
   }
 
   async #awaitEnd(): Promise<number | null> {

@@ -1,15 +1,16 @@
 import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
-import type { Login, VolumeCreate } from "../../api/index.ts";
+import { ExecCreate, type Login, type VolumeCreate } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
 import { compact, deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, EngineTaskImages, nameOption, publishOption } from "../../engines/index.ts";
 import { ImageHealth, type UnusedImage } from "../../images/index.ts";
+import { runCheck } from "../../runtime/index.ts";
 import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { execByEngine } from "./engine-exec.ts";
-import { containerConfig, InspectedContainer, outputLines, outputPieces } from "./engine-messages.ts";
+import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
 
 /** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
@@ -161,13 +162,10 @@ export class EngineExecutor implements Executor {
       },
       wasOomKilled: async () =>
         (await api.find(`${path}/json`, InspectedContainer))?.State.OOMKilled === true,
-      async exec(Cmd, signal, onOutput) {
-        const { Id } = Created.parse(
-          JSON.parse(await api.post(`${path}/exec`, { Cmd, AttachStdout: true, AttachStderr: true }, signal)),
-        );
-        const frames = await api.run(`/exec/${Id}/start`, signal);
-        for await (const { text } of outputPieces(frames, false)) onOutput(text);
-        return (await api.get(`/exec/${Id}/json`, z.object({ ExitCode: z.number() }))).ExitCode;
+      exec(Args, signal, onOutput) {
+        const start = (marker: string) =>
+          execByEngine(api, listed.Id, ExecCreate.parse({ Args, Env: [marker] }), undefined);
+        return runCheck(State.Pid, start, signal, onOutput);
       },
       execAttached: (request, terminal) => execByEngine(api, listed.Id, request, terminal),
       async *output({ tail = "all", since = 0, follow }, signal) {

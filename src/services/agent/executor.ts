@@ -1,6 +1,7 @@
 import type { ExecCreate, HealthCheck, Login, VolumeCreate } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
+import type { Checked } from "../../containers/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import type { UnusedImage } from "../../images/index.ts";
 import type { FilledTask } from "../placeholders.ts";
@@ -35,7 +36,7 @@ export interface StoredVolume extends VolumeCreate {
 }
 
 /** The container of a task. */
-export interface TaskContainer {
+export interface TaskContainer extends Checked {
   /** The id of its process on the host. Undefined if the container had ended when it was found. */
   readonly pid: number | undefined;
   /** The health check that the container's image brings. */
@@ -48,8 +49,6 @@ export interface TaskContainer {
   wait(signal: AbortSignal): Promise<number | null>;
   /** Whether the kernel's out-of-memory killer struck in the container. Call it after {@link wait}. */
   wasOomKilled(): Promise<boolean>;
-  /** Runs another program in the container, passes its stdout and stderr to `onOutput`, and returns its exit code. */
-  exec(args: readonly string[], signal: AbortSignal, onOutput: (chunk: Uint8Array) => void): Promise<number>;
   /** Starts another program in the container for a client. It has a terminal if `terminal` is given. */
   execAttached(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
   output(request: LogRequest, signal: AbortSignal): AsyncIterable<OutputLine>;

@@ -8,10 +8,17 @@ import {
 import { hasMeshPorts } from "../../balancer/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
-import { type ContainerRecord, namespacesOf, requireProcess, volumesOf } from "../../containers/index.ts";
+import {
+  type ContainerRecord,
+  checkRunner,
+  execCall,
+  namespacesOf,
+  requireProcess,
+  volumesOf,
+} from "../../containers/index.ts";
 import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
 import type { Images, UnusedImage } from "../../images/index.ts";
-import { execAttached, execWithOutput, type Launcher } from "../../runtime/index.ts";
+import { execAttached, type Launcher } from "../../runtime/index.ts";
 import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { virtualIdOf, virtualTable } from "../records.ts";
@@ -22,7 +29,7 @@ export interface RuntimeExecutorInit {
   readonly manager: ContainerManager;
   readonly registry: ContainerRegistry;
   readonly launcher: Launcher;
-  readonly host: Pick<HostOperations, "logs" | "execSandbox">;
+  readonly host: Pick<HostOperations, "logs">;
   readonly images: Pick<Images, "find" | "pull" | "unusedTaskImages">;
   readonly volumes: Pick<Volumes, "existing" | "createVolume" | "tryMount">;
   readonly records: Pick<NodeRecords, "all">;
@@ -105,9 +112,8 @@ export class RuntimeExecutor implements Executor {
       endpoints: () => manager.openSandboxes.get(id)?.endpoints() ?? [],
       wait: (signal) => manager.wait(id, signal),
       wasOomKilled: async () => launcher.wasOomKilled(id),
-      exec: async (command, signal, onOutput) =>
-        execWithOutput(launcher.exec(id, requireProcess(record), { command }), signal, onOutput),
-      execAttached: async (request, terminal) => execAttached(await host.execSandbox(id, request), terminal),
+      exec: async (...check) => checkRunner(launcher, id, requireProcess(record))(...check),
+      execAttached: async (request, terminal) => execAttached(execCall(launcher, record, request), terminal),
       async *output({ tail, since, follow }, signal) {
         const chunks = host.logs(id, {
           tail,

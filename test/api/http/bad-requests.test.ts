@@ -70,7 +70,6 @@ const badRequests: readonly BadRequest[] = [
     ["POST", "/v1/networks/web/disconnect", '{"Sandbox":"db","Force":1}'],
     "Force: expected true or false, not 1",
   ),
-  invalid(["POST", "/v1/sandboxes/db/exec", '{"Args":[]}'], "Args: expected at least 1 item, not a list"),
   invalid(
     ["POST", "/v1/sandboxes", '{"RestartPolicy":{"Name":"never"}}'],
     'RestartPolicy.Name: expected "no" or "on-failure" or "always" or "unless-stopped", not "never"',

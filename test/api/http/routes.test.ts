@@ -13,8 +13,6 @@ import {
   Engine,
   EngineChanges,
   Event,
-  ExecCall,
-  ExecCreate,
   Exposure,
   Finding,
   FlowReport,
@@ -218,12 +216,6 @@ const cases: readonly Case[] = [
     ask: (client) => client.attachSandbox("db"),
     call: ["attachSandbox", "db"],
     answer: SandboxConsole,
-  },
-  {
-    operation: "execSandbox",
-    ask: (client) => client.execSandbox("db", { Args: ["true"], Tty: true }),
-    call: ["execSandbox", "db", ExecCreate.parse({ Args: ["true"], Tty: true })],
-    answer: ExecCall,
   },
   {
     operation: "sandboxProcesses",

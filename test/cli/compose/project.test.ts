@@ -123,6 +123,7 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
   ["restart: on-failure:3", "Services.0.Restart.MaxAttempts", 3],
   ["restart: 'no'\n    deploy: { restart_policy: { delay: 1s } }", "Services.0.Restart.Condition", "any"],
   ["container_name: site", "Services.0.Sandbox.Networks.0.Aliases", ["web", "site"]],
+  ["healthcheck: { start_interval: 2s }", "Services.0.Health", { StartInterval: 2 }],
   ["healthcheck: { disable: false, interval: 1s, retries: 0 }", "Services.0.Health", { Interval: 1 }],
   [
     "logging: { options: { tag: a, max-size: 1m } }",

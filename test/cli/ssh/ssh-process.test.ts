@@ -30,7 +30,7 @@ test("ssh gets the host after --, checks host keys as the user has configured, a
     assert.equal((await weftAt("ssh://east", ["__complete", "--", "logs", ""], { env })).stdout, ":none\n");
     const [command, completion, ...more] = logins().map(({ args }) => args);
     assert.match(command ?? "", / -p 23 -- me@east sudo -n weft __connect$/);
-    assert.doesNotMatch(command ?? "", /HostKey|KnownHosts|BatchMode|Agent/);
+    assert.doesNotMatch(command ?? "", /HostKey|KnownHosts|BatchMode|IdentityAgent/);
     assert.match(command ?? "", /ClearAllForwardings=yes/);
     assert.match(command ?? "", /-o ForwardAgent=no/);
     assert.match(completion ?? "", /BatchMode=yes/);

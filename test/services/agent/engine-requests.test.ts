@@ -33,6 +33,11 @@ async function podmanWith(t: TestContext, answers: Readonly<Record<string, unkno
     if (typeof answer === "number") response.writeHead(answer).end('{"message":"no"}');
     else response.end(typeof answer === "string" ? answer : JSON.stringify(answer));
   });
+  server.on("upgrade", ({ method, url }, connection) => {
+    requests.push(`${method} ${url}`);
+    connection.write("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
+    connection.resume().end(answers[`${method} ${url}`]);
+  });
   const podmanSocket = join(temporaryFolder(t), "podman.sock");
   await once(server.listen(podmanSocket), "listening");
   t.after(() => server.close().closeAllConnections());
@@ -106,7 +111,7 @@ test("a running container has its image's health check, runs programs, gives its
     "POST /containers/c1/wait": { StatusCode: 3 },
     "POST /containers/c1/exec": { Id: "e1" },
     "POST /exec/e1/start": "\x02\0\0\0\0\0\0\x04sick",
-    "GET /exec/e1/json": { ExitCode: 7 },
+    "GET /exec/e1/json": { Running: false, Pid: 0, ExitCode: 7 },
     "GET /containers/c1/logs": "T1 one\n",
   });
   const container = (await executor.find(task.id)) ?? assert.fail();
@@ -132,8 +137,7 @@ test("a running container has its image's health check, runs programs, gives its
   ]);
   await container.stop(signal);
   await container.remove();
-  assert.deepEqual(requests.slice(-5), [
-    "POST /exec/e1/start",
+  assert.deepEqual(requests.slice(-4), [
     "GET /exec/e1/json",
     "GET /containers/c1/logs?stdout=1&stderr=1&timestamps=1&tail=5&since=1.5&follow=true",
     "POST /containers/c1/stop",

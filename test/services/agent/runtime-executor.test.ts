@@ -18,7 +18,6 @@ containerTest(
         queries.push({ tail, since, follow });
         yield Buffer.from("2026-01-01T00:00:00Z stderr F one\n");
       },
-      execSandbox: () => assert.fail("no client asks"),
     };
     const { registry, manager } = fixture;
     const executor = new RuntimeExecutor({

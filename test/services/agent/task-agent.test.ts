@@ -108,18 +108,18 @@ test("a task takes connections only while it is healthy", async () => {
   });
   assert.deepEqual((await scene.after(1200)).slice(-2).sort(), ["0 peer", "0 starting"]);
   container().healthStatus = 0;
-  assert.deepEqual(await scene.after(1000), ["1500 weight 1", "1500 running"]);
+  assert.deepEqual(await scene.after(1000), ["1250 weight 1", "1250 running"]);
   container().healthStatus = 7;
   assert.deepEqual(await scene.after(60_000), [
-    "5500 weight 0",
-    "7500 stop",
-    "7500 failed: unhealthy: health check exited with code 7",
+    "5250 weight 0",
+    "7250 stop",
+    "7250 failed: unhealthy: health check exited with code 7",
   ]);
 });
 
 test("a task that never gets healthy or never gets its networks fails without any connection", async () => {
   for (const [fault, end] of [
-    [{ healthStatus: 1 }, "4000 failed: unhealthy: health check exited with code 1"],
+    [{ healthStatus: 1 }, "4062.5 failed: unhealthy: health check exited with code 1"],
     [{ isConnected: false }, "30000 failed: its engine has not connected it to weft's networks"],
   ] as const) {
     const { scene } = await started(taskRecord({}, { Health }), (one) => {

@@ -1,8 +1,6 @@
 import { z } from "zod";
 import {
   Created,
-  ExecCall,
-  ExecCreate,
   Sandbox,
   SandboxConsole,
   SandboxCreate,
@@ -114,15 +112,6 @@ export const sandboxRoutes: readonly AnyRoute[] = [
     summary: "Returns where a client on this host can connect to a sandbox's command.",
     answer: { kind: "json", status: 200, schema: SandboxConsole },
     run: ({ host }, { reference }) => host.attachSandbox(reference),
-  }),
-  route({
-    method: "POST",
-    path: "/v1/sandboxes/{sandbox}/exec",
-    operation: "execSandbox",
-    summary: "Returns how a client on this host can start an additional program in a sandbox.",
-    body: ExecCreate,
-    answer: { kind: "json", status: 200, schema: ExecCall },
-    run: ({ host }, { reference, body }) => host.execSandbox(reference, body),
   }),
   route({
     method: "GET",

@@ -1,0 +1,42 @@
+import type { ExecCreate } from "../api/index.ts";
+import type { Id } from "../core/index.ts";
+import {
+  type ExecCall,
+  execAttached,
+  type Launcher,
+  type ProcessIdentity,
+  runCheck,
+} from "../runtime/index.ts";
+import { type ContainerRecord, requireCommand, requireProcess } from "./container-record.ts";
+import { environmentOf } from "./container-request.ts";
+import type { Checked } from "./health.ts";
+
+/** Translates an exec request for the OCI runtime. Throws NO_COMMAND, SANDBOX_NOT_RUNNING and INVALID_COMMAND. */
+export function execCall(
+  launcher: Pick<Launcher, "exec">,
+  record: ContainerRecord,
+  request: ExecCreate,
+): ExecCall {
+  requireCommand(record);
+  return launcher.exec(record.id, requireProcess(record), {
+    command: request.Args,
+    environment: environmentOf(request.Env),
+    terminal: request.Tty,
+    privileged: request.Privileged,
+    ...(request.User !== "" && { user: request.User }),
+    ...(request.WorkingDir !== "" && { cwd: request.WorkingDir }),
+  });
+}
+
+/** Returns a function that runs health checks in a container of weft's own runtime. */
+export function checkRunner(
+  launcher: Pick<Launcher, "exec">,
+  id: Id,
+  process: ProcessIdentity,
+): Checked["exec"] {
+  return (command, signal, onOutput) => {
+    const start = (marker: string) =>
+      execAttached(launcher.exec(id, process, { command, environment: environmentOf([marker]) }), undefined);
+    return runCheck(process.pid, start, signal, onOutput);
+  };
+}
