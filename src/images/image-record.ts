@@ -61,6 +61,8 @@ export function isTag(name: string): boolean {
   return !name.includes("@");
 }
 
+const maxItems = 1024;
+
 /** Converts nanoseconds to seconds, from 1 s to a day. Zero and invalid values select the default. */
 const Duration = z
   .number()
@@ -72,7 +74,7 @@ const Duration = z
 /** Reads the field `Healthcheck` of an image's configuration (github.com/moby/docker-image-spec). Never throws. */
 export const ImageHealth = z
   .object({
-    Test: z.array(z.string()).nullish(),
+    Test: z.array(z.string()).max(maxItems).nullish(),
     Interval: Duration,
     Timeout: Duration,
     StartPeriod: Duration,
@@ -89,7 +91,6 @@ export const ImageHealth = z
     return HealthCheck.parse(compact({ Args, ...fields }));
   });
 
-const maxItems = 1024;
 const maxVolumes = 128;
 /** PATH_MAX. */
 const maxTextLength = 4096;

@@ -34,7 +34,10 @@ export function execProcess(config: string, pid: number, init: ExecInit): object
   const env = Object.entries({ ...(terminal && { TERM: "xterm" }), ...environment });
   const names =
     init.privileged === true ? ownCapabilities().map((name) => `CAP_${name}`) : process.capabilities.bounding;
-  const held = (user?.uid ?? process.user.uid) === 0 ? names : [];
+  const { uid, gid } = user ?? process.user;
+  // The container can rewrite /etc/group at any time, and runc would look up the primary group by name there (see findUser).
+  const additionalGids = (user?.groups ?? process.user.additionalGids).filter((id) => id !== gid || id === 0);
+  const held = uid === 0 ? names : [];
   return {
     ...process,
     terminal,
@@ -45,7 +48,7 @@ export function execProcess(config: string, pid: number, init: ExecInit): object
       ...(user === undefined ? [] : [`HOME=${user.home}`]),
       ...env.map(([name, value]) => `${name}=${value}`),
     ],
-    user: user === undefined ? process.user : { uid: user.uid, gid: user.gid, additionalGids: user.groups },
+    user: { uid, gid, additionalGids },
     capabilities: { bounding: names, permitted: held, effective: held },
   };
 }

@@ -3,6 +3,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { sys } from "../../src/kernel/index.ts";
+import { execProcess } from "../../src/runtime/exec-process.ts";
 import { makeBusyboxRoot } from "./busybox-root.ts";
 import { shell, withLauncher } from "./launcher-scene.ts";
 
@@ -25,6 +26,15 @@ test("an image cannot map a numeric user or group to root", () =>
       .then(([, output]) => output, String);
     assert.match(outcome, /^1000$|maps a numeric group to group 0/);
   }));
+
+test("exec does not let the runtime look up the primary group", () => {
+  const user = { uid: 1000, gid: 1000, additionalGids: [1000, 50] };
+  const config = JSON.stringify({ process: { user, env: [], capabilities: { bounding: [] } } });
+  assert.match(
+    JSON.stringify(execProcess(config, process.pid, { command: ["id"] })),
+    /"gid":1000,"additionalGids":\[50\]/,
+  );
+});
 
 test("read-only also covers submounts and /etc/hosts", () =>
   withLauncher(async (scene) => {

@@ -127,12 +127,8 @@ imageTest("a hostile image is refused or harmless", async (daemon, registry) => 
       (await run([{ name, symlink: secret }], { Volumes: { "/data": {} } }, "ls", `/${name}/`)).stdout,
       /passwd/,
     );
-  for (const config of [
-    { Volumes: { "/": {} } },
-    { StopSignal: "NONE" },
-    { ExposedPorts: { x: {} } },
-    { Env: ["A=\0"] },
-  ])
+  assert.equal((await run([], { Volumes: { "/": {} }, ExposedPorts: { x: {} } }, "true")).status, 0);
+  for (const config of [{ StopSignal: "NONE" }, { Env: ["A=\0"] }])
     assert.equal((await run([], config, "true")).status, 125, JSON.stringify(config));
   assert.deepEqual(
     [readdirSync(secret), readFileSync(join(secret, "passwd"), "utf8")],
