@@ -36,7 +36,7 @@ export function execProcess(config: string, pid: number, init: ExecInit): object
     init.privileged === true ? ownCapabilities().map((name) => `CAP_${name}`) : process.capabilities.bounding;
   const { uid, gid } = user ?? process.user;
   // The container can rewrite /etc/group at any time, and runc would look up the primary group by name there (see findUser).
-  const additionalGids = (user?.groups ?? process.user.additionalGids).filter((id) => id !== gid || id === 0);
+  const additionalGids = (user?.groups ?? process.user.additionalGids).filter((id) => id !== gid);
   const held = uid === 0 ? names : [];
   return {
     ...process,

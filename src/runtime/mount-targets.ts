@@ -83,8 +83,9 @@ export async function guardRoot(
   const source = join(root, `.weft-${randomUUID()}`);
   mkdirSync(source);
   try {
+    // sysfs hides this mount. It must not be on /sys itself, because removing the source would then detach sysfs.
     const pid = await create(
-      mounts.toSpliced(at, 0, { destination: "/sys", type: "bind", source, options: ["bind"] }),
+      mounts.toSpliced(at, 0, { destination: "/sys/dev", type: "bind", source, options: ["bind"] }),
     );
     // In a user namespace, runc opens all sources in advance. The launcher reports a process that has exited.
     const actual = statSync(`/proc/${pid}/root`, { throwIfNoEntry: false });
@@ -112,6 +113,7 @@ async function resolveTarget(target: string, mounted: readonly Mounted[]): Promi
     const name = pending.shift();
     if (name === undefined) return resolved;
     const next = join(resolved, name);
+    if (next !== "/" && isReservedPath(next)) return next; // procfs has links of its own
     const link = await linkAt(next, mounted);
     if (link === undefined) return undefined;
     if (link === "") resolved = next;

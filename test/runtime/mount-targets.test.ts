@@ -25,6 +25,7 @@ const cases: readonly (readonly [Readonly<Record<string, string>>, string, boole
   [{ "root/v": "\xff", "root/\xff": "/dev" }, "/v", false],
   [{ "root/v": "\xff" }, "/v", false],
   [{ "root/etc": "/proc/self/root" }, "/v", false],
+  [{ "root/v": "/proc/self/../../run" }, "/v", false],
   [{ "root/v": "v" }, "/v", false],
   [{ "volume/v": "/dev" }, "/data/v", false],
   [{ "root/v": "/data/w", "volume/w": ".." }, "/v", false],
@@ -94,7 +95,7 @@ test("a link that is swapped in after the check reaches neither /dev nor the hos
         { type: "bind", source: at("shared"), target: "/data" },
         { type: "bind", source: at("evil"), target: "/data/sub" },
       ] as const;
-      return scene.shell("test -c /dev/null -a ! -e /dev/data", { rootfs, mounts });
+      return scene.shell("test -c /dev/null -a ! -e /dev/data -a -d /sys/fs/cgroup", { rootfs, mounts });
     };
     assert.deepEqual(await race("/dev"), [0, ""]);
     await assert.rejects(race("/"), { code: "LAUNCH" });
