@@ -10,7 +10,7 @@ import { contestKey, isRival, isUsedElsewhere, recordKey, recordUse } from "./no
 import { addNode, nodeOf } from "./nodes.ts";
 import { votersAmong } from "./records.ts";
 import { certificatesOf, newTokens } from "./rotation.ts";
-import { consumeToken, findToken, singleUseTokenTable, tokenKey } from "./single-use-tokens.ts";
+import { findToken, singleUseTokenTable, tokenKey } from "./single-use-tokens.ts";
 
 /** A manager as the cluster's certificate authority. It lets nodes join by their tokens, and signs their certificates. */
 export class Authority {
@@ -67,16 +67,14 @@ export class Authority {
   async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<Joined> {
     const identity = { id: newId(this.#random), role: this.roleOfToken(token) };
     const { Certificate, certified } = await this.#certify(identity, SigningRequest, source);
-    const response = { Cluster: this.#cluster.id, Node: identity.id, Certificate };
-    return this.#store.transact((transaction) => {
-      if (parseJoinToken(token).isSingleUse) {
-        const original = consumeToken(transaction, token, response, this.#clock.now());
-        if (original !== undefined) return original;
-      } else roleOfToken(token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
+    await this.#store.transact((transaction) => {
+      if (parseJoinToken(token).isSingleUse)
+        singleUseTokenTable.delete(transaction, findToken(transaction, token, this.#clock.now()).key);
+      else roleOfToken(token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
       addNode(transaction, identity, Node, source, this.#clock);
       recordKey(transaction, identity.id, certified);
-      return response;
     });
+    return { Cluster: this.#cluster.id, Node: identity.id, Certificate };
   }
 
   /**

@@ -15,7 +15,7 @@ import type { HostFacts } from "../../facts/index.ts";
 import { deleteInPieces, FolderStore, type Store, writeInPieces } from "../../store/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
-import { createSigningRequest, type KeyRequest, parseJoinToken, type Role } from "../identity/index.ts";
+import type { Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { votersAmong } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
@@ -89,8 +89,6 @@ export class ClusterNode {
   #session: Session | undefined;
   /** Resolves when {@link start} no longer erases records. */
   #erased: Promise<unknown> | undefined;
-  /** The keys of an unanswered join with a single-use token. Managers accept a retry only with the same keys. */
-  #pendingJoin: { token: string; signing: KeyRequest; wireguard: MemberRecord["wireguard"] } | undefined;
 
   constructor(init: ClusterNodeInit) {
     const { store, log, clock, random, jobs, features } = init;
@@ -227,16 +225,9 @@ export class ClusterNode {
         "INVALID_JOIN_TOKEN",
         "--token is missing: on a manager, `weft cluster join-token worker` prints it",
       );
-    const prepared = prepareHost(this.#init.facts, this.#init.random, token, options);
-    if (this.#pendingJoin?.token !== token)
-      this.#pendingJoin = parseJoinToken(token).isSingleUse
-        ? { token, signing: await createSigningRequest(), wireguard: prepared }
-        : undefined;
-    const pending = this.#pendingJoin;
-    const wireguard = prepared && { ...(pending?.wireguard ?? prepared), port: prepared.port };
+    const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
     const facts = await nodeFacts(this.#host, { advertise, dataPath, manager, wireguard });
-    const admission = await this.#network.join(manager, token, facts, pending?.signing);
-    this.#pendingJoin = undefined;
+    const admission = await this.#network.join(manager, token, facts);
     return this.#become({
       ...admission,
       manager,

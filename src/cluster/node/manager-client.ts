@@ -10,8 +10,7 @@ import {
   systemClock,
   WeftError,
 } from "../../core/index.ts";
-import { createSigningRequest, type KeyRequest } from "../identity/certificates.ts";
-import { clientTls, fetchCa, type NodeCredentials } from "../identity/index.ts";
+import { clientTls, createSigningRequest, fetchCa, type NodeCredentials } from "../identity/index.ts";
 import { dialBackPath, managerRoutes, recordsPath } from "../manager/routes.ts";
 import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
 import { Joined, type NodeFacts, RecordChanges, silenceMs } from "../protocol.ts";
@@ -39,16 +38,15 @@ function patienceFor(heartbeatTimeout: number): number {
 /**
  * Lets this node join the cluster of a join token. The node sends the token only to a machine that has proved to be a
  * manager of this cluster. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REFUSED, MANAGER_UNREACHABLE, CERTIFICATE_REFUSED and
- * NOT_A_MANAGER. `signing` defaults to a new key.
+ * NOT_A_MANAGER.
  */
 export async function joinCluster(
   { host, port }: ManagerAddress,
   token: string,
   facts: NodeFacts,
-  signing?: KeyRequest,
 ): Promise<Admission> {
   const ca = await fetchCa(token, host, port, AbortSignal.timeout(timeoutMs));
-  const { key, request } = signing ?? (await createSigningRequest());
+  const { key, request } = await createSigningRequest();
   const isRemoved = () => false; // this node knows no other nodes yet
   const connection = new Connection({ host, port, tls: clientTls({ ca }, isRemoved) }, false);
   const joining = { ...requestOf(managerRoutes.join, { SigningRequest: request, Node: facts }), token };

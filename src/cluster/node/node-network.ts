@@ -15,10 +15,10 @@ import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
 import { type ProbeResult, probeHost } from "../host-probes.ts";
 import { listeningSocket } from "../manager/listener.ts";
 import { type ManagerServerOptions, serveManager } from "../manager/serve-manager.ts";
-import { silenceMs } from "../protocol.ts";
+import { type NodeFacts, silenceMs } from "../protocol.ts";
 import { type WireguardNetwork, wireguardNetwork } from "../wireguard/wireguard-network.ts";
 import { type ClientSettings, joinCluster, ManagerClient } from "./manager-client.ts";
-import type { MemberRecord } from "./member-record.ts";
+import type { Admission, ManagerAddress, MemberRecord } from "./member-record.ts";
 
 /** What a node asks of a manager; see {@link ManagerClient}. */
 export type ManagerConnection = Pick<ManagerClient, keyof ManagerClient>;
@@ -32,7 +32,7 @@ export interface NodeNetwork extends WireguardNetwork {
   /** See {@link probeHost}. */
   probe(to: SocketAddress): Promise<ProbeResult>;
   /** See {@link joinCluster}. */
-  readonly join: typeof joinCluster;
+  join(manager: ManagerAddress, token: string, facts: NodeFacts): Promise<Admission>;
   /** See {@link ManagerClient}. */
   connect(member: MemberRecord, isRemoved: (id: Id) => boolean, settings: ClientSettings): ManagerConnection;
   /** See {@link serveManager}. */

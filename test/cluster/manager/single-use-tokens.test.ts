@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { createSigningRequest, parseJoinToken } from "../../../src/cluster/identity/index.ts";
+import { parseJoinToken } from "../../../src/cluster/identity/index.ts";
 import { backupOf } from "../../../src/cluster/index.ts";
 import { singleUseTokenTable } from "../../../src/cluster/manager/single-use-tokens.ts";
 import { joinCluster } from "../../../src/cluster/node/manager-client.ts";
@@ -29,19 +29,16 @@ async function setUp(t: TestContext, options = {}) {
   return { cluster, first, newHost, issue, join };
 }
 
-test("a used token only works for a retry with the same key, until the node is removed", () =>
+test("a token admits one node", () =>
   withManager(async ({ manager, address }) => {
     const token = await manager.authority.issueToken("worker", hour);
-    const signing = await createSigningRequest();
-    const joined = await joinCluster(address, token, facts(1), signing);
+    await joinCluster(address, token, facts(1));
     await assert.rejects(joinCluster(address, token, facts(1)), refused);
-    assert.deepEqual(await joinCluster(address, token, facts(1), signing), joined);
+
     assert.deepEqual(
       manager.nodes().map(({ role }) => role),
       ["worker"],
     );
-    await manager.removeNode(joined.node, { force: true });
-    await assert.rejects(joinCluster(address, token, facts(1), signing), refused);
   }));
 
 test("a rejected join does not consume the token, and the token cannot be made reusable", () =>
@@ -78,19 +75,14 @@ test("concurrent joins at three managers admit exactly one node", async (t) => {
 });
 
 for (const options of [{}, { wireguardSubnet: "198.19.0.0/16" }])
-  test(`a worker retries after a lost response and never sees a reusable token: ${JSON.stringify(options)}`, async (t) => {
+  test(`a worker  never sees a reusable token: ${JSON.stringify(options)}`, async (t) => {
     const { cluster, first, newHost, issue, join } = await setUp(t, options);
     const [host, token] = [await newHost(), await issue()];
     const received: unknown[] = [];
     cluster.exchanges.subscribe(({ caller, answer }) => {
-      if (caller !== host) return;
-      if (received.length === 0) cluster.block(host);
-      received.push(answer);
+      if (caller === host) received.push(answer);
     });
-    await assert.rejects(cluster.during(join(host, token)), { code: "ANSWER_LOST" });
     const { manager } = first.node;
-    assert.equal(manager.nodes().length, 2);
-    cluster.heal();
     const { node, wireguard } = await cluster.during(join(host, token));
     await cluster.time.run(5000);
     assert.equal(wireguard !== undefined, "wireguardSubnet" in options);

@@ -4,7 +4,6 @@ import type { Upgrade } from "../../../src/api/index.ts";
 import {
   clientTls,
   createSigningRequest,
-  type KeyRequest,
   type NodeCredentials,
 } from "../../../src/cluster/identity/index.ts";
 import type { NodeSession } from "../../../src/cluster/manager/node-session.ts";
@@ -51,13 +50,8 @@ export function memoryConnection(call: Call): ManagerConnection {
 }
 
 /** Lets a node join a cluster in memory, as joinCluster() does. */
-export async function joinInMemory(
-  call: Call,
-  token: string,
-  Node: NodeFacts,
-  signing?: KeyRequest,
-): Promise<Admission> {
-  const { key, request: SigningRequest } = signing ?? (await createSigningRequest());
+export async function joinInMemory(call: Call, token: string, Node: NodeFacts): Promise<Admission> {
+  const { key, request: SigningRequest } = await createSigningRequest();
   const joined = await request<Joined>(call, {
     ...managerRoutes.join,
     token,

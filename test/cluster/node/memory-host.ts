@@ -265,8 +265,8 @@ export class MemoryHost {
         return this.#cluster.hostAt(address)?.isUp === true ? "accepted" : "refused";
       },
       serve: (options) => life.ifAlive(async () => this.#serve(options, life)),
-      join: ({ host }, token, facts, signing) =>
-        joinInMemory({ ...caller, address: host, isRemoved: () => false }, token, facts, signing),
+      join: ({ host }, token, facts) =>
+        joinInMemory({ ...caller, address: host, isRemoved: () => false }, token, facts),
       connect: ({ manager, credentials }, isRemoved, { daemon }) =>
         memoryConnection({ ...caller, address: manager.host, credentials, isRemoved, daemon }),
     };
