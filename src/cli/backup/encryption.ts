@@ -73,7 +73,9 @@ export async function decryptBackup(
   if (!header.startsWith(ageHeader)) {
     if (identity === undefined && passphraseFile === undefined) return bytes;
     // Ignoring the passphrase would let an attacker substitute a plaintext backup.
-    throw new UsageError(`${file} is not an age file: restore a plaintext backup without a key`);
+    throw new UsageError(
+      `${file} is not a binary age file: if it is a plaintext backup, restore it without a key`,
+    );
   }
   const { Decrypter } = await import("./age.ts");
   const decrypter = new Decrypter();

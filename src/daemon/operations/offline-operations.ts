@@ -12,7 +12,7 @@ import {
 import { join } from "node:path";
 import type { Finding } from "../../api/index.ts";
 import { checkRecords, restoreRecords } from "../../cnm/index.ts";
-import { type Folders, howToStart, WeftError } from "../../core/index.ts";
+import { type Folders, howToStart, isWeftError, WeftError } from "../../core/index.ts";
 import { diagnose } from "../../explain/index.ts";
 import { LinuxFacts } from "../../facts/index.ts";
 import { isMountPoint } from "../../kernel/index.ts";
@@ -103,6 +103,9 @@ export async function restoreStore({ root, run }: Folders, backup: Uint8Array): 
   try {
     writeFileSync(join(directory, "backup"), backup);
     await restoreRecords(join(directory, "backup"), root);
+  } catch (cause) {
+    if (!isWeftError(cause, "STORE")) throw cause;
+    throw new WeftError("STORE", cause.message.replace(join(directory, "backup"), "the backup"), { cause });
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

@@ -61,7 +61,7 @@ test("cluster restore reads age's output, and sends nothing for a wrong key or a
     [[file], /with --identity/],
     [["-i", bob.identity, file], /cannot decrypt/],
     [["-i", mistyped, file], /not an age identity file/],
-    [["-i", alice.identity, write("plain", data)], /not an age file/],
+    [["-i", alice.identity, write("plain", data)], /not a binary age file/],
   ] as const)
     await assertRejected(["cluster", "restore", ...args], message);
   const lastChunk = 100 + 16;
