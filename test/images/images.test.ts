@@ -208,10 +208,7 @@ const refused: Readonly<Record<string, readonly [() => HandMadeImage, RegExp]>> 
   ],
   "is for Windows": [() => imageOf([base], {}, { os: "windows" }), /windows/],
   "has no layer": [() => imageOf([]), /no files|layer/],
-  "has a wrong health check": [
-    () => imageOf([base], { Healthcheck: { Retries: -1 } }),
-    /invalid field config.Healthcheck/,
-  ],
+  "has an invalid field": [() => imageOf([base], { Env: "A=1" }), /invalid field config.Env/],
 };
 for (const [what, [make, reason]] of Object.entries(refused))
   test(`an image that ${what} is refused, and leaves nothing`, () =>

@@ -140,7 +140,8 @@ async function hostsJoin({ run, hosts: { b, c } }: Laptop): Promise<void> {
     /^c is node \w+ \(c\), a manager at 192\.0\.2\.3\.$/m,
   );
   assert.match(lastLine(await run("weft node add admin@b --manager", 1)), /run weft node promote b$/);
-  await run("weft node promote b");
+  // By ID, because another node's random ID may begin with "b".
+  await run("weft node promote $(weft node ls -q --filter name=b)");
   const nodes = () => run("weft node ls --format '{{.Hostname}} {{.Role}} {{.Status}}'");
   await until(
     "all are ready",
