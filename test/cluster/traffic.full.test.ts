@@ -64,6 +64,10 @@ clusterTest(
       for (const port of [2377, 2378]) assert.equal(await isRefused(ipv4, port), false);
     }
     assert.equal(await isRefused(gateway, 9), false);
+    const verdict = async (To: string, Port: number) =>
+      (await two.client.trace({ From: "probe", To, Port })).Verdict;
+    assert.match(await verdict(one.ipv4, 2377), /keeps containers away from the cluster's/);
+    assert.match(await verdict(gateway, 9), /internal overlay network cannot connect to their host/);
   },
 );
 

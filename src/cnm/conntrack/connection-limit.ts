@@ -62,7 +62,11 @@ export class ConnectionLimit {
     const ofHost = new Set(facts.hostAddresses().map(({ address }) => address));
     const sample = flows.slice(0, sampleSize).map(({ original }) => original.source);
     const clients = sample.filter((address) => !ofHost.has(address));
-    const blocked = findOffenders(listSources(this.#context), clients, sample.length * maxShare);
+    // Replicas spread legitimate load over a subnet, so a whole network is blocked only as a last resort.
+    const sources = listSources(this.#context).filter(
+      ({ subnets }) => subnets === undefined || usage >= evictAt,
+    );
+    const blocked = findOffenders(sources, clients, sample.length * maxShare);
     // Evicting from the sample itself would skew the next one against everybody else.
     const deleted = flows
       .slice(sampleSize)

@@ -201,6 +201,8 @@ const fromBridgeToControl = [
   match(meta("l4proto"), "==", ["tcp", "udp"]),
   match(meta("iifkind"), "==", "bridge"),
 ] as const;
+/** The bridges of libvirt, Proxmox, Multipass, LXC, LXD and Incus. Their guests can be nodes. */
+const machineBridges = ["virbr*", "vmbr*", "mpqemubr*", "lxcbr*", "lxdbr*", "incusbr*"];
 const toHost4 = match(payload("ip daddr"), "in", set("hosts4"));
 const toHost6 = match(payload("ip6 daddr"), "in", set("hosts6"));
 const toIncomingLink = match(fib(["daddr", "iif"], "type"), "==", "local");
@@ -221,6 +223,7 @@ const controlChains: Readonly<Record<string, nftables.ChainDefinition>> = {
       [match(ct("direction"), "==", "reply"), goBack],
       [match(masked(meta("mark"), sandboxMark), "!=", 0), drop],
       [match(meta("iifname"), "in", set("uplinks")), goBack],
+      ...machineBridges.map((name) => [match(meta("iifname"), "==", name), goBack]),
       [isSpoofed, drop],
       [match(payload("ip saddr"), "in", set("hosts4")), goBack],
       [match(payload("ip6 saddr"), "in", set("hosts6")), goBack],

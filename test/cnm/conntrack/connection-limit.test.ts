@@ -66,7 +66,13 @@ for (const family of families) {
     withHost(async (host) => {
       const gateway = strangerGateways[family];
       const { attacker, count, open, offenders } = await setUp(t, host, gateway);
-      for (const digit of [0, 1, 2, 3]) open(attacker, capacity / 4, { source: `${gateway}${digit}` });
+      const spoof = (share: number) => {
+        for (const digit of [0, 1, 2, 3])
+          open(attacker, (capacity * share) / 4, { source: `${gateway}${digit}` });
+      };
+      spoof(0.84);
+      assert.deepEqual(await offenders(), []);
+      spoof(0.16);
       const { connections, isPartial } = await host.controller.policies.connections(100);
       assert.ok(isPartial && connections.length <= 100);
       assert.equal((await host.controller.policies.connections()).isPartial, false);

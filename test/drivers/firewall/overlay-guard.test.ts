@@ -8,7 +8,7 @@ import { withNetns } from "../../netns-fixture.ts";
 import { sendFrom } from "../../packets/datagram.ts";
 
 /** Each is behind a bridge of that name. On bridge N, the host has address (N, 1) and the peer (N, 2). */
-const peers = ["joiner", "node", "uplink", "docker", "isolated"] as const;
+const peers = ["joiner", "node", "uplink", "docker", "isolated", "virbr0"] as const;
 type Peer = (typeof peers)[number];
 const mac = "02:00:00:00:00:01";
 
@@ -77,6 +77,7 @@ for (const family of [4, 6])
         ["docker", at("uplink", 2), all],
         ["joiner", own, all],
         ["node", own, all],
+        ["virbr0", own, all],
         ["uplink", at("uplink", 1), all],
         ["isolated", at("isolated", 1), []],
       ] as const)

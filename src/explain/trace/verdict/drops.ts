@@ -136,6 +136,18 @@ function byOwnRule(scene: Scene, there: readonly Step[], step: Step, rule: RuleM
       verdict: `On ${place.name}, the tunnel ${step.in} is no port of its bridge.`,
       advice: repairOn(place),
     };
+  if (table === overlayTableName && chain === "to-control")
+    return {
+      cause: "isolated",
+      verdict: `${place.name} keeps containers away from the cluster's manager, etcd and gossip ports.`,
+      advice: "To query the cluster from a container, mount the discovery socket.",
+    };
+  if (table === overlayTableName && chain === "input")
+    return {
+      cause: "isolated",
+      verdict: `Containers on an internal overlay network cannot connect to their host, ${place.name}.`,
+      advice: "Also connect the container to a network that is not internal.",
+    };
   if (table === closedTableName)
     return closedNetwork(linkOf(place, linkOf(place, step.in)?.bridge ?? step.in)?.network);
   const separated = step.hook === "forward" ? notForwarded(scene, there, step) : undefined;
