@@ -63,8 +63,9 @@ export class ConnectionLimit {
     const sample = flows.slice(0, sampleSize).map(({ original }) => original.source);
     const clients = sample.filter((address) => !ofHost.has(address));
     // Replicas spread legitimate load over a subnet, so a whole network is blocked only as a last resort.
+    // It then stays a suspect, or our own evictions would lift the block.
     const sources = listSources(this.#context).filter(
-      ({ subnets }) => subnets === undefined || usage >= evictAt,
+      ({ name, subnets }) => subnets === undefined || usage >= evictAt || this.#reportUntil.has(name),
     );
     const blocked = findOffenders(sources, clients, sample.length * maxShare);
     // Evicting from the sample itself would skew the next one against everybody else.

@@ -80,6 +80,10 @@ for (const family of families) {
       assert.deepEqual(await offenders(), ["network plain"]);
       assert.ok(count() < capacity * 0.8);
       assert.equal(open(attacker, 5, { source: `${gateway}9` }), 0);
+      await offenders();
+      spoof(0.16);
+      await offenders();
+      assert.equal(open(attacker, 5, { source: `${gateway}9` }), 0, "a repeat offender is blocked from 80%");
       if (family === "ipv4") return; // the purge has to remove the table, and so does a restart
       await host.controller.close();
       await (await host.open()).idle();
