@@ -105,7 +105,11 @@ export async function restoreStore({ root, run }: Folders, backup: Uint8Array): 
     await restoreRecords(join(directory, "backup"), root);
   } catch (cause) {
     if (!isWeftError(cause, "STORE")) throw cause;
-    throw new WeftError("STORE", cause.message.replace(join(directory, "backup"), "the backup"), { cause });
+    throw new WeftError(
+      "STORE",
+      `cannot restore this file. Check that it was written by weft store backup (${cause.message.replaceAll(`${directory}/`, "")})`,
+      { cause },
+    );
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
