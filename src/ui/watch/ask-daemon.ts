@@ -1,3 +1,4 @@
+import { setMaxListeners } from "node:events";
 import { type ClientOptions, WeftClient } from "../../api/client/index.ts";
 import { type Clock, type Random, WeftError, within } from "../../core/index.ts";
 
@@ -17,6 +18,7 @@ export async function askDaemon<T extends object>(
 ): Promise<T> {
   signal.throwIfAborted();
   const done = new AbortController();
+  setMaxListeners(0, done.signal); // each concurrent request listens
   const end = () => done.abort();
   signal.addEventListener("abort", end);
   try {
