@@ -208,7 +208,10 @@ const refused: Readonly<Record<string, readonly [() => HandMadeImage, RegExp]>> 
   ],
   "is for Windows": [() => imageOf([base], {}, { os: "windows" }), /windows/],
   "has no layer": [() => imageOf([]), /no files|layer/],
-  "has an invalid field": [() => imageOf([base], { Env: "A=1" }), /invalid field config.Env/],
+  "has an invalid field": [
+    () => imageOf([base], { Env: Array(2000).fill("A=1") }),
+    /invalid field config.Env/,
+  ],
 };
 for (const [what, [make, reason]] of Object.entries(refused))
   test(`an image that ${what} is refused, and leaves nothing`, () =>
