@@ -98,7 +98,7 @@ suite("attacks by files", () => {
             assert.match(`${status} ${stderr}`, /^0 |^125 weft: (cannot look up users|unable to find user)/);
           }
           const { status, stderr } = await inTime(daemon, "restart", "-t", "0", name);
-          assert.match(`${status} ${stderr}`, /^0 |^1 weft: cannot look up users/);
+          assert.match(`${status} ${stderr}`, /^0 |^1 weft: cannot (look up users|use "\/etc\/passwd")/);
         }),
       );
       await okInTime(daemon, "rm", "-f", "fifo", "endless");
