@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -13,11 +13,14 @@ function confine(t: TestContext, script: string) {
   const at = (name: string) => join(directory, name);
   for (const name of ["ro", "rw", "hidden"]) mkdirSync(at(name));
   writeFileSync(at("input"), "");
+  mkdirSync(at("run"));
+  writeFileSync(at("run/stub"), "nameserver");
+  symlinkSync("../run/stub", at("ro/link"));
   const confinement = {
     binary: "/bin/sh",
     args: ["-c", `cd ${directory}; ${script}`],
     environment: {},
-    readable: [at("ro")],
+    readable: [at("ro"), at("ro/link")],
     writable: [at("rw")],
     inputFile: at("input"),
     capabilities: ["DAC_OVERRIDE"],
@@ -45,4 +48,8 @@ test("a kill before the start still stops the process and removes its container"
   confined.kill();
   assert.deepEqual(await ended, ["", [137, null]]);
   assert.deepEqual(readdirSync(at("bundle/state")), []);
+});
+
+test("a readable symlink works even if it points to a hidden directory, as resolv.conf often does", async (t) => {
+  assert.deepEqual(await confine(t, "cat ro/link").ended, ["nameserver", [0, null]]);
 });

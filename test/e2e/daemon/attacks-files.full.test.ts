@@ -89,7 +89,8 @@ suite("attacks by files", () => {
         outside: `rm /etc/passwd; ln -s /proc/1/root/../../..${secretFile} /etc/passwd`,
         held: `exec perl -e 'open($f, "<", "/etc/passwd"); fcntl($f, 1024, 1); $SIG{IO} = "IGNORE"; sleep 1000'`,
       };
-      await Promise.all(
+      // Wait for every case, so that a failure does not tear down the daemon while other containers are starting.
+      const results = await Promise.allSettled(
         Object.entries(attacks).map(async ([name, attack]) => {
           const program = ["sh", "-c", `(${attack}) & sleep 1000`];
           await daemon.ok("run", "-d", "--name", name, ...options, ...program);
@@ -101,6 +102,7 @@ suite("attacks by files", () => {
           assert.match(`${status} ${stderr}`, /^0 |^1 weft: cannot (look up users|use "\/etc\/passwd")/);
         }),
       );
+      for (const result of results) if (result.status === "rejected") throw result.reason;
       await okInTime(daemon, "rm", "-f", "fifo", "endless");
       await okInTime(daemon, "down", ...daemon.folders);
     }));
