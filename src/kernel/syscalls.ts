@@ -488,7 +488,10 @@ export function pollReadable(fds: readonly number[], timeoutMs: number): number[
     set.writeInt32LE(fd, i * 8);
     set.writeInt16LE(POLLIN, i * 8 + 4);
   }
-  check(raw.poll(set, fds.length, timeoutMs), "poll", `fds ${fds.join()}`);
+  const result = raw.poll(set, fds.length, timeoutMs);
+  // Any thread can receive SIGCHLD, and SA_RESTART does not apply to poll(2).
+  if (result < 0 && koffi.errno() === EINTR) return [];
+  check(result, "poll", `fds ${fds.join()}`);
   return fds.filter((_fd, i) => set.readInt16LE(i * 8 + 6) !== 0);
 }
 
