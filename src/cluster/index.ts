@@ -21,7 +21,7 @@ export { findNode } from "./manager/find-node.ts";
 export { fixAddresses, unfixAddresses } from "./manager/fixed-addresses.ts";
 export { withFreeAddresses } from "./manager/give-addresses.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
-export { answers, type NodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
+export { answers, type NodeStatus, nodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
 export {
   advertisedAddressOf,
   type ClusterNetwork,

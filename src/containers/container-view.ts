@@ -123,6 +123,7 @@ export function summaryView(details: ContainerDetails, now: number): SandboxSumm
     Created: timeText(record.created),
     State: statusOf(record),
     Status: statusText(details, now),
+    ...(record.process && details.health && { Health: details.health.Status }),
     Ports: portsText([...(model?.ports() ?? []), ...(model?.info().engineBindings ?? [])]),
     Labels: record.config.Labels,
     Networks:

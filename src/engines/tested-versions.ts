@@ -1,4 +1,4 @@
-import type { Engine, EngineName, Finding } from "../api/index.ts";
+import { checkOf, type Engine, type EngineName, type Finding } from "../api/index.ts";
 
 /** The major versions with which weft's tests run. A test fails if it meets a version that is missing here. */
 const testedVersions: Readonly<Record<EngineName, readonly number[]>> = {
@@ -13,10 +13,10 @@ export function isTested(engine: EngineName, version: string): boolean {
 
 /** Returns what `weft doctor` says about an engine. */
 export function engineFindings({ Name, Version, Tested, Problems }: Engine): readonly Finding[] {
-  const Check = `engine ${Name}`;
+  const check = checkOf("engine", Name);
   const problems = Problems.map(
     (Found): Finding => ({
-      Check,
+      ...check,
       Level: "problem",
       Found,
       Advice: `docs/guides/${Name}.md says what the engine needs`,
@@ -24,9 +24,9 @@ export function engineFindings({ Name, Version, Tested, Problems }: Engine): rea
   );
   if (Version === "") return problems;
   const version: Finding = Tested
-    ? { Check, Level: "ok", Found: `version ${Version}, with which weft is tested`, Advice: "" }
+    ? { ...check, Level: "ok", Found: `version ${Version}, with which weft is tested`, Advice: "" }
     : {
-        Check,
+        ...check,
         Level: "warning",
         Found: `version ${Version}, with which weft is not tested`,
         Advice: `it may work; weft is tested with the major versions ${testedVersions[Name].join(", ")}`,

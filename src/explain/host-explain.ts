@@ -22,7 +22,7 @@ import { capture } from "./capture/capture.ts";
 import { answerEvents, clusterEvents } from "./events/cluster-events.ts";
 import type { EventLog } from "./events/event-log.ts";
 import { limitedSummary } from "./limited-summary.ts";
-import { lossCheck, lossFindings } from "./probes/losses.ts";
+import { lossFindings } from "./probes/losses.ts";
 import type { NodeProber } from "./probes/node-prober.ts";
 import { answerPings, pingNodes } from "./probes/ping-nodes.ts";
 import { containerStats } from "./stats/container-stats.ts";
@@ -102,7 +102,7 @@ export class HostExplain implements ExplainOperations {
     const losses = lossFindings(node.records, prober.losses());
     return lists.map((list) =>
       list.Node === own
-        ? { ...list, Items: [...list.Items.filter(({ Check }) => Check !== lossCheck), ...losses] }
+        ? { ...list, Items: [...list.Items.filter(({ Code }) => Code !== "cluster-probes"), ...losses] }
         : list,
     );
   }

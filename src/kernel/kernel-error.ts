@@ -41,6 +41,8 @@ export interface KernelErrorInit {
   readonly call: string;
   /** The link, address, file or rule that the request was about. */
   readonly object: string;
+  /** Why weft itself rejected the object, such as `not a network namespace`. */
+  readonly reason?: string;
   /** The kernel's own message (NLMSGERR_ATTR_MSG), if it sent one. */
   readonly words?: string | undefined;
   /** Byte offset of the wrong attribute in the request (NLMSGERR_ATTR_OFFS). */
@@ -59,10 +61,11 @@ export class KernelError extends WeftError {
 
   constructor(init: KernelErrorInit) {
     const name = errnoName(init.errno);
-    const { call, object, words, offset } = init;
+    const { call, object, reason, words, offset } = init;
+    const subject = reason === undefined ? object : `${object}, which is ${reason}`;
     const explanation = words ?? remedies.get(name);
-    super("KERNEL", `${call} ${object}: ${name}${explanation === undefined ? "" : ` (${explanation})`}`, {
-      details: { errno: name, call, object, words, offset },
+    super("KERNEL", `${call} ${subject}: ${name}${explanation === undefined ? "" : ` (${explanation})`}`, {
+      details: { errno: name, call, object, words, offset, ...(reason && { reason }) },
     });
     this.name = "KernelError";
     this.errno = init.errno;

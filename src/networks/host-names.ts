@@ -1,5 +1,5 @@
 import { lookup } from "node:dns/promises";
-import type { Finding } from "../api/index.ts";
+import { checkOf, type Finding } from "../api/index.ts";
 import type { Controller, NetworkRecord } from "../cnm/index.ts";
 import { addressPart, type Clock, hostResolver, type Jobs, messageOf, weftDomain } from "../core/index.ts";
 import { enforced } from "../policy/index.ts";
@@ -75,14 +75,14 @@ export class HostNames {
   /** It asks as the host's programs do. So it holds for every name server, however it was set up. */
   async #lookUpFinding(): Promise<Finding> {
     const { address, port, name } = hostResolver;
-    const Check = "names on the host";
+    const check = checkOf("host-dns");
     if ((await this.#addressOf(`${name}.`)) === address)
-      return { Check, Level: "ok", Found: `programs find the names below ${weftDomain}`, Advice: "" };
+      return { ...check, Level: "ok", Found: `programs find the names below ${weftDomain}`, Advice: "" };
     const Advice = this.#init.resolved.isHere()
       ? "systemd-resolved runs, so let them ask it: make /etc/resolv.conf a link to /run/systemd/resolve/stub-resolv.conf"
       : `start systemd-resolved, or name dnsmasq in /etc/resolv.conf and give it the line server=/${weftDomain}/${address}#${port}`;
     return {
-      Check,
+      ...check,
       Level: "problem",
       Found: `the host's programs do not find the names below ${weftDomain}`,
       Advice,
@@ -114,7 +114,7 @@ export class HostNames {
       return [];
     return [
       {
-        Check: `exposed network ${name}`,
+        ...checkOf("exposed-network", name),
         Level: "note",
         Found: `the policies of network ${name} hold for this host's programs when they call containers on other nodes`,
         Advice: `let them in by a rule with the cidr of this host's address, ${meshAddresses.map(addressPart).join(" and ")}`,

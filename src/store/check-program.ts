@@ -39,7 +39,8 @@ function answer(): CheckAnswer {
   try {
     return check(process.argv[2] ?? "");
   } catch (error) {
-    return { error: messageOf(error) };
+    // The cause describes the damage without the advice, which checkStore() adds.
+    return { error: messageOf((error instanceof Error && error.cause) || error) };
   }
 }
 

@@ -48,8 +48,7 @@ async function readApart(path: string, file: string): Promise<CheckedStore> {
     if (existsSync(lock)) symlinkSync(lock, join(folder, lockFile));
     const answer = await ask(folder);
     if (!("error" in answer)) return answer;
-    const why = answer.error.replace(/^it is damaged: |(: it is damaged)?: restore a backup$/g, ""); // repeated below
-    throw new WeftError("STORE", `the store at ${path} is damaged: ${why}: restore a backup`, {
+    throw new WeftError("STORE", `the store at ${path} is damaged: ${answer.error}: restore a backup`, {
       details: { path },
     });
   } finally {

@@ -203,17 +203,18 @@ export function refuseDamaged(
   tables: readonly Database<string, string>[],
 ): void {
   const wantedTables = (root.getStats() as Stats).entryCount;
-  if (tables.length < wantedTables) throw new Error(damage("tables", tables.length, wantedTables));
+  if (tables.length < wantedTables) throw damage("tables", tables.length, wantedTables);
   for (const table of tables) {
     const wanted = (table.getStats() as Stats).entryCount;
     const listed = table.getKeysCount();
-    if (listed !== wanted) throw new Error(damage("entries", listed, wanted));
+    if (listed !== wanted) throw damage("entries", listed, wanted);
     let found = 0;
     for (const key of table.getKeys()) if (table.doesExist(key)) found++;
-    if (found !== wanted) throw new Error(damage("entries", found, wanted));
+    if (found !== wanted) throw damage("entries", found, wanted);
   }
 }
 
-function damage(what: string, found: number, wanted: number): string {
-  return `it is damaged: ${found} of its ${wanted} ${what} are found: restore a backup`;
+function damage(what: string, found: number, wanted: number): Error {
+  const cause = `${found} of its ${wanted} ${what} are found`;
+  return new Error(`it is damaged: ${cause}: restore a backup`, { cause });
 }

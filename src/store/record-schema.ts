@@ -77,8 +77,8 @@ export function readRecord<R>(schema: z.ZodType<R>, name: string, value: unknown
   const wrong = result.error.issues.find(({ code }) => code !== "unrecognized_keys");
   if (wrong === undefined) return value as R; // the schema has checked all fields that it knows
   const part = wrong.path.length === 0 ? "it" : `its field ${wrong.path.join(".")}`;
-  throw new WeftError(
-    "STORE",
-    `cannot read the record ${name}, because ${part} is invalid: use the weft that wrote it, or restore a backup`,
-  );
+  const problem = `cannot read the record ${name}, because ${part} is invalid`;
+  throw new WeftError("STORE", `${problem}: use the weft that wrote it, or restore a backup`, {
+    details: { problem },
+  });
 }

@@ -50,7 +50,9 @@ export function decodeValue(key: StoreKey, text: string): StoreValue {
     return JSON.parse(text);
   } catch (cause) {
     const what = `the stored value of ${key} is not JSON: ${messageOf(cause)}`;
-    throw new WeftError("STORE", `${what}: it is damaged: restore a backup`, { cause });
+    throw new WeftError("STORE", `${what}: it is damaged: restore a backup`, {
+      cause: new Error(what, { cause }),
+    });
   }
 }
 

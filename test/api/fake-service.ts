@@ -271,6 +271,7 @@ export const sampleNode: Node = {
   Availability: "active",
   Labels: {},
   Status: "ready",
+  StatusCode: "ready",
   Message: "",
   Address: "192.0.2.1",
   DataAddress: "192.0.2.1",
@@ -390,7 +391,16 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
       { Drift: "missing", Object: "link weft0", UsedBy: ["network bridge"], Wanted: { up: true } },
     ],
     repair: async () => ({ Repaired: ["link weft0"], Unrepaired: [] }),
-    doctor: async () => [{ Check: "nftables", Level: "ok", Found: "there", Advice: "" }],
+    doctor: async () => [
+      {
+        Code: "kernel-feature",
+        Subject: "nftables",
+        Check: "nftables",
+        Level: "ok",
+        Found: "there",
+        Advice: "",
+      },
+    ],
     plan: async () => ({ Status: 201, Answer: {}, Steps: [{ Step: "create", Object: "link weft0" }] }),
     events: () => inTurn([sampleEvent(1), sampleEvent(2)]),
     capture: () => inTurn([Buffer.from("packets")]),
@@ -400,7 +410,14 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
       { From: "two", To: "one", RoundTripMs: 0.4, MTU: 1500, Problems: [] },
     ],
     clusterDoctor: async () =>
-      onTwoNodes({ Check: "drift", Level: "ok", Found: "none", Advice: "" } as const),
+      onTwoNodes({
+        Code: "drift",
+        Subject: "",
+        Check: "drift",
+        Level: "ok",
+        Found: "none",
+        Advice: "",
+      } as const),
     clusterEngines: async () =>
       onTwoNodes({
         Name: "docker",

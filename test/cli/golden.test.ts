@@ -68,8 +68,22 @@ const service: Partial<AllOperations> = {
     ],
   }),
   doctor: async () => [
-    { Check: "nftables", Level: "ok", Found: "there", Advice: "" },
-    { Check: "vxlan", Level: "warning", Found: "the kernel lacks it", Advice: "load the module vxlan" },
+    {
+      Code: "kernel-feature",
+      Subject: "nftables",
+      Check: "nftables",
+      Level: "ok",
+      Found: "there",
+      Advice: "",
+    },
+    {
+      Code: "kernel-feature",
+      Subject: "vxlan",
+      Check: "vxlan",
+      Level: "warning",
+      Found: "the kernel lacks it",
+      Advice: "load the module vxlan",
+    },
   ],
 };
 

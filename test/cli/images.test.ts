@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { type PullProgress, type RegistryAccess, ServiceSpec, type StackSpec } from "../../src/api/index.ts";
 import { WeftError } from "../../src/core/index.ts";
-import { type Call, sampleImage, sampleWebService } from "../api/fake-service.ts";
+import { type Call, sampleImage, sampleTask, sampleWebService } from "../api/fake-service.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 import { type Use, weft } from "./cli-fixture.ts";
 
@@ -203,4 +203,26 @@ test("an update to the image that a service has says how to get a new build", as
       isTold,
       options,
     );
+});
+
+test("service create suggests --rootfs only when the image is the problem", async () => {
+  const suggests = async (service: NonNullable<Use["service"]>, flag = "-q") => {
+    const use = { env: { ...stranger, PATH: "/bin" }, service };
+    return (await typed(`service create ${flag} --name web sh`, use)).stderr.includes("--rootfs / sh");
+  };
+  for (const details of [{ image: "sh" }, {}]) {
+    const createService = () => Promise.reject(new WeftError("INVALID_NAME", "x", { details }));
+    assert.equal(await suggests({ createService }), "image" in details);
+  }
+  for (const State of ["rejected", "failed"] as const) {
+    const service = async () => ({ ...sampleWebService, Settled: false, Problems: ["x"] });
+    const tasks = async () => [{ ...sampleTask, State, Image: "sh" }];
+    assert.equal(await suggests({ service, tasks }), State === "rejected");
+  }
+  for (const Image of ["sh", `sh@sha256:${"0".repeat(64)}`]) {
+    const Spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image } } });
+    const service = async () => ({ ...sampleWebService, Spec });
+    const createService = async () => ({ Id: sampleWebService.Id, Version: 1, Warnings: ["x"] });
+    assert.equal(await suggests({ service, createService }, "-d"), Image === "sh");
+  }
 });

@@ -208,7 +208,14 @@ test("drift --repair ends with 1 if something could not be repaired", async () =
 
 test("doctor ends with 1 if there is a problem", async () => {
   const doctor = async () => [
-    { Check: "vxlan", Level: "problem" as const, Found: "no", Advice: "modprobe vxlan" },
+    {
+      Code: "kernel-feature" as const,
+      Subject: "vxlan",
+      Check: "vxlan",
+      Level: "problem" as const,
+      Found: "no",
+      Advice: "modprobe vxlan",
+    },
   ];
   assert.equal((await weft(["doctor"], { service: { doctor } })).status, 1);
   assert.equal((await weft(["doctor"])).status, 0);

@@ -22,7 +22,8 @@ test("rates come from two samples of the same node, and a restarted container ha
 });
 
 test("the findings of all nodes are listed once, and a node that was not checked is a problem", () => {
-  const finding = (Found: string) => ({ Check: "disk", Level: "ok", Found, Advice: "" }) as const;
+  const finding = (Found: string) =>
+    ({ Code: "disk", Subject: "", Check: "disk", Level: "ok", Found, Advice: "" }) as const;
   const findings = clusterFindings([
     { Node: "a", Items: [finding("same"), finding("two")] },
     { Node: "b", Items: [finding("same"), finding("two")] },

@@ -5,8 +5,13 @@ import { WeftError } from "../../src/core/index.ts";
 import { inTurn, sampleEvent, sampleNode, sampleSummary } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
-const finding = (Level: Finding["Level"], Check: string, Advice = ""): Finding => ({
-  ...{ Check, Level, Advice },
+const finding = (
+  Level: Finding["Level"],
+  Check: string,
+  Advice = "",
+  Code: Finding["Code"] = "disk",
+): Finding => ({
+  ...{ Code, Subject: "", Check, Level, Advice },
   Found: "found",
 });
 const statusWith = (Items: Finding[]) =>
@@ -16,7 +21,7 @@ test("the status begins with the problems, gives the same advice once, and exits
   const { status, stdout } = await statusWith([
     finding("note", "swap"),
     finding("warning", "disk", "free it"),
-    finding("problem", "cluster: probes", "open it"),
+    finding("problem", "cluster: probes", "open it", "cluster-probes"),
     finding("problem", "firewall", "open it"),
   ]);
   assert.equal(status, 1);
@@ -55,7 +60,10 @@ for (const [code, Scope] of [
 
 test("what only a worker says about the cluster has the worker's name", async () => {
   const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Role: "worker" } as const];
-  const says = (Node: string, Check: string) => ({ Node, Items: [finding("problem", Check)] });
+  const says = (Node: string, Check: string) => ({
+    Node,
+    Items: [finding("problem", Check, "", "cluster-job")],
+  });
   const clusterDoctor = async () => [
     ...[says("east", "cluster: a"), says("west", "cluster: a")],
     ...[says("west", "cluster: b"), says("west.1f1f1f1f1f1f", "service c")],

@@ -77,7 +77,7 @@ test("a command waits for each of its services, and then warns of their problems
       : {
           ...sampleWebService,
           Problems: [`${name} has a problem`],
-          ClosedPorts: [`${name} has a closed port`],
+          ClosedPorts: [{ Code: "port-unavailable" as const, Message: `${name} has a closed port` }],
         };
   const { status, stderr } = await weft(["service", "scale", "-q", "web=2", "db=1"], {
     service: { service },

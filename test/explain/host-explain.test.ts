@@ -13,7 +13,9 @@ async function threeHosts() {
   const { clock } = hosts[0].node.manager;
   const losses: Loss[] = [];
   const explainOn = ({ node, controller, name }: MemoryHost) => {
-    const host = { doctor: async () => [{ Check: name, Level: "ok", Found: "", Advice: "" }] };
+    const host = {
+      doctor: async () => [{ Code: "disk", Subject: "", Check: name, Level: "ok", Found: "", Advice: "" }],
+    };
     const init: unknown = {
       node,
       controller,

@@ -197,6 +197,23 @@ export const NodeState = z.enum(["ready", "unready", "away", "disconnected", "do
 });
 export type NodeState = z.infer<typeof NodeState>;
 
+/** Why a node is in its current state. */
+export const NodeStatusCode = z.enum([
+  "ready",
+  "unready",
+  "shutdown",
+  "daemon-stopped",
+  "awaiting-reconnect",
+  "manager-isolated",
+  "daemon-exited",
+  "no-heartbeat",
+  "host-unreachable",
+  "daemon-crashed",
+  "grace-expired",
+  "removed",
+]);
+export type NodeStatusCode = z.infer<typeof NodeStatusCode>;
+
 /** The description of a node. */
 export const Node = z
   .strictObject({
@@ -213,6 +230,7 @@ export const Node = z
     Availability,
     Labels: StringMap,
     Status: NodeState,
+    StatusCode: NodeStatusCode,
     Message: z.string().meta({
       description:
         "Why the node is not ready, is skipped by constraints, or holds up a replacement of the CA.",

@@ -38,7 +38,13 @@ export const NodePing = z
       .string()
       .optional()
       .meta({ description: "With WireGuard: direct, or relay NAME. (silent) follows if nothing arrives." }),
-    Problems: z.array(z.string()),
+    Problems: z.array(
+      z.strictObject({
+        Code: z.enum(["packet-loss", "no-response", "not-probed"]),
+        Channel: z.string().optional().meta({ description: "For packet-loss, the affected traffic type." }),
+        Message: z.string(),
+      }),
+    ),
   })
   .meta({ id: "NodePing" });
 export type NodePing = z.infer<typeof NodePing>;

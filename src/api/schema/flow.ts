@@ -41,6 +41,7 @@ export const Flow = z
       .max(20)
       .meta({ description: "Those that have decided. None if both ends are open." }),
     Reason: Text,
+    Outdated: z.literal(true).optional().meta({ description: "Denied, but current policies allow it." }),
     Count: Count.meta({
       description: "The number of connections. Of a denied flow, the number of packets or queries.",
     }),

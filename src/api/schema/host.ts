@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { checkNames, type FindingCode } from "../status/checks.ts";
 import { NodeRole } from "./cluster.ts";
 import { Time } from "./fields.ts";
 
@@ -44,6 +45,7 @@ export const DriftItem = z
       description:
         "Whose object it is, such as `network front` or `web on front`. Empty if the whole host shares it.",
     }),
+    EndpointIDs: z.array(z.string()).optional().meta({ description: "The endpoints that use the object." }),
     Wanted: z.unknown().optional(),
     Found: z.unknown().optional(),
   })
@@ -62,6 +64,8 @@ export type RepairReport = z.infer<typeof RepairReport>;
 /** One check of the doctor's report. */
 export const Finding = z
   .strictObject({
+    Code: z.enum(Object.keys(checkNames) as FindingCode[]), // Object.keys() widens the keys to string
+    Subject: z.string().meta({ description: "What was checked, such as a network name. May be empty." }),
     Check: z.string(),
     Level: z.enum(["ok", "note", "warning", "problem"]),
     Found: z.string(),

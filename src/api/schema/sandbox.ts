@@ -297,6 +297,7 @@ export const SandboxSummary = z
     Status: z
       .string()
       .meta({ description: "The state for people to read: Up 3 minutes, Exited (0) 2 hours ago." }),
+    Health: z.enum(["starting", "healthy", "unhealthy"]).optional(),
     Ports: z.string(),
     Labels: StringMap,
     Networks: z.array(z.string()),

@@ -164,6 +164,13 @@ const UpdateStatus = z
   })
   .meta({ id: "UpdateStatus" });
 
+/** Why a published port is unreachable. */
+export const PortProblem = z.strictObject({
+  Code: z.enum(["port-unavailable", "no-matching-address", "no-tcp-listener", "no-udp-listener"]),
+  Message: z.string(),
+});
+export type PortProblem = z.infer<typeof PortProblem>;
+
 /** The description of a service. */
 export const Service = z
   .strictObject({
@@ -194,7 +201,7 @@ export const Service = z
       .optional()
       .meta({ description: "The node that runs all replicas, if other nodes could run some." }),
     ClosedPorts: z
-      .array(z.string())
+      .array(PortProblem)
       .meta({ description: "Why published ports are closed on some nodes, or in some tasks." }),
     UpdateStatus: UpdateStatus.optional(),
   })

@@ -1,10 +1,10 @@
 // What the status of a node, a service, a task or a flow means. The daemon and its clients say the same about it.
 // Clients import this file directly, because src/api/index.ts would load the schemas.
 
-import type { Finding, NodeState, Service, Task } from "../schema/index.ts";
+import type { Finding, NodeState, PortProblem, Service, Task } from "../schema/index.ts";
+import { checkOf } from "./checks.ts";
 
-/** The reason of a flow that was denied before the policies changed. */
-export const outdatedDenial = "it was denied then, and is allowed now";
+export { checkOf, isClusterCheck } from "./checks.ts";
 
 /** Whether nothing of a task runs any more. */
 export function hasEnded({ State }: Task): boolean {
@@ -30,7 +30,7 @@ const nodeAdvice: Readonly<Record<NodeState, string>> = {
 /** Reports a node that is not ready, or that is ready and has a complaint. */
 export function nodeFinding(hostname: string, state: NodeState, reason: string): Finding {
   return {
-    Check: `cluster: node ${hostname}`,
+    ...checkOf(state === "ready" ? "cluster-node-warning" : "cluster-node-state", hostname),
     Level: state === "away" ? "warning" : "problem",
     Found: state === "ready" ? reason : `it is ${state} and gets no tasks: ${reason}`,
     Advice: nodeAdvice[state],
@@ -52,18 +52,18 @@ export function serviceFindings({
   readonly CrowdedNode?: string | undefined;
   readonly Spec: Pick<Service["Spec"], "Name">;
   readonly Problems: readonly string[];
-  readonly ClosedPorts: readonly string[];
+  readonly ClosedPorts: readonly PortProblem[];
   readonly UpdateStatus?: Pick<NonNullable<Service["UpdateStatus"]>, "State" | "Message"> | undefined;
 }): readonly Finding[] {
-  const problem = (all: readonly string[], Advice: string): Finding[] =>
+  const problem = (all: readonly string[], Advice: string, Level: Finding["Level"] = "problem"): Finding[] =>
     all.slice(0, 1).map((first) => ({
-      Check: `service ${Name}`,
-      Level: first.endsWith("(UDP)") ? "warning" : "problem", // many servers leave a UDP port closed
+      ...checkOf("service", Name),
+      Level,
       Found: all.length > 1 ? `${first} (and ${all.length - 1} more)` : first,
       Advice,
     }));
   const crowding: Finding = {
-    Check: `service ${Name}`,
+    ...checkOf("service", Name),
     Level: "warning",
     Found: `all replicas run on node ${CrowdedNode}, although other nodes could run some`,
     Advice: `spread them with weft service update --force ${Name}`,
@@ -74,14 +74,20 @@ export function serviceFindings({
       `mend the cause and update it again, or run weft service rollback ${Name}`,
     ),
     ...problem(Problems, `see weft service ps ${Name} and weft service logs ${Name}`),
-    ...problem(ClosedPorts, portAdvice(ClosedPorts[0] ?? "")),
+    ...ClosedPorts.slice(0, 1).flatMap(({ Code }) =>
+      problem(
+        ClosedPorts.map(({ Message }) => Message),
+        portAdvice[Code],
+        Code === "no-udp-listener" ? "warning" : "problem", // many servers leave a UDP port closed
+      ),
+    ),
     ...(CrowdedNode === undefined ? [] : [crowding]),
   ];
 }
 
-function portAdvice(problem: string): string {
-  if (problem.includes(" listens ")) return listenAdvice;
-  if (problem.includes(" open nowhere"))
-    return "give a node such an address, or publish the port at another one";
-  return "free the port on that node";
-}
+const portAdvice: Readonly<Record<PortProblem["Code"], string>> = {
+  "port-unavailable": "free the port on that node",
+  "no-matching-address": "give a node such an address, or publish the port at another one",
+  "no-tcp-listener": listenAdvice,
+  "no-udp-listener": listenAdvice,
+};

@@ -145,7 +145,9 @@ function positionAfter(program: Command, words: readonly string[]): Position {
     }
   }
   const takesImage =
-    command.usage().includes(" IMAGE ") && !words.some((word) => word.startsWith("--rootfs"));
+    command.options.some(({ long }) => long === "--rootfs") &&
+    command.registeredArguments[0]?.name() === "command" &&
+    !words.some((word) => word.startsWith("--rootfs"));
   return { command, operands, option, optionsAllowed, takesImage };
 }
 

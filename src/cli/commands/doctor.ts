@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import type { Finding, NodeList } from "../../api/index.ts";
+import { checkOf } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
@@ -11,6 +12,7 @@ import { allNodesOption, itemsOf, type OnNode, withNodeColumn } from "./all-node
 const listing: Listing<Finding> = {
   columns: [
     { name: "Check", header: "CHECK", value: ({ Check }) => Check },
+    { name: "Code", header: "CODE", value: ({ Code }) => Code },
     { name: "Level", header: "LEVEL", value: ({ Level }) => Level },
     { name: "Found", header: "FOUND", value: ({ Found }) => Found },
     { name: "Advice", header: "ADVICE", value: ({ Advice }) => Advice },
@@ -72,7 +74,12 @@ export function clusterFindings(lists: readonly NodeList<Finding>[]): readonly O
     return {
       Node,
       Items: [
-        { Check: "checks", Level: "problem", Found: `${Node} was not checked: ${Failure}`, Advice },
+        {
+          ...checkOf("node-unchecked"),
+          Level: "problem",
+          Found: `${Node} was not checked: ${Failure}`,
+          Advice,
+        },
         ...Items,
       ],
     };

@@ -16,7 +16,11 @@ const listing: Listing<NodePing> = {
     },
     { name: "MTU", header: "MTU", value: ({ MTU }) => String(MTU ?? "--") },
     { name: "Way", header: "WAY", value: ({ Way }) => Way ?? "" },
-    { name: "Problems", header: "PROBLEMS", value: ({ Problems }) => Problems.join("; ") },
+    {
+      name: "Problems",
+      header: "PROBLEMS",
+      value: ({ Problems }) => Problems.map(({ Message }) => Message).join("; "),
+    },
   ],
   shown: ["From", "To", "RoundTrip", "MTU", "Way", "Problems"],
   shownIfFilled: ["Way"],

@@ -4,7 +4,7 @@ import { isWeftError, messageOf, parseAddress, resetSocket, splice } from "../..
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { ForwardTarget } from "../foreground/forward-target.ts";
-import { addressOf, listenOn, placeOf, portInUse } from "../foreground/local-server.ts";
+import { addressOf, listenOn, placeOf } from "../foreground/local-server.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 
 /** One operand of `weft port-forward`. */
@@ -127,7 +127,8 @@ async function listen(forward: Forward, onConnection: (socket: Socket) => void):
     return [first, await listenAt("::1", addressOf(first).port)];
   } catch (error) {
     // A machine may lack IPv6. But another program at ::1 would get the connections to `localhost`.
-    if (!messageOf(error).endsWith(portInUse)) return [first];
+    const cause = error instanceof Error ? error.cause : undefined;
+    if (!(cause instanceof Error && "code" in cause && cause.code === "EADDRINUSE")) return [first];
     first.close();
     if (localPort === 0) return listen(forward, onConnection); // the kernel's choice was free only for IPv4
     throw error;

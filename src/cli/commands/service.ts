@@ -68,22 +68,26 @@ function createCommand(command: Command, context: CliContext): void {
         throw new UsageError("conflicting options: --replicas has no effect with --mode global");
       const { Image, Args } = imageAndCommand(words, given.Rootfs);
       const spec = changedSpec({ Name, Mode }, Args, { ...given, ...(Image !== undefined && { Image }) });
-      const explain = async (text: string) =>
-        /^(invalid image name|cannot pin)|cannot pull image/.test(text)
-          ? withRootfsAdvice(text, command, words, environment)
-          : text;
+      const explain = (problem: unknown) => withRootfsAdvice(problem, command, words, environment);
+      // An image that the registry resolved has a digest, so it is not a mistaken host binary.
+      const isUnresolved = (image?: string) => image !== undefined && !image.includes("@");
       try {
         const Registries = await registryAccess(context, [Image], given);
         const { Id, Version, Warnings } = await context.client.createService({ ...spec, Registries });
         // A command that waits learns whether the nodes can pull the image.
-        await context.printCreated({
-          Id,
-          Warnings: given.detach ? await Promise.all(Warnings.map(explain)) : Warnings,
-        });
+        const created =
+          given.detach && Image && Warnings.length > 0 ? await context.client.service(Id) : undefined;
+        const last = isUnresolved(created?.Spec.Sandbox.Command.Image) ? Warnings.pop() : undefined;
+        await context.printCreated({ Id, Warnings: last ? [...Warnings, await explain(last)] : Warnings });
         await waitForServices(context, [{ name: Name, version: Version }], given);
       } catch (cause) {
         if (!(cause instanceof ExitError) && !isWeftError(cause, "INVALID_NAME")) throw cause;
-        throw new ExitError(1, await explain(messageOf(cause)), { cause });
+        const isAboutImage = isWeftError(cause)
+          ? cause.details.image !== undefined
+          : (await context.client.tasks(Name).catch(() => [])).some(
+              (task) => task.State === "rejected" && isUnresolved(task.Image),
+            );
+        throw new ExitError(1, isAboutImage ? await explain(cause) : messageOf(cause), { cause });
       }
     });
 }
@@ -153,7 +157,7 @@ function tasksCommand(command: Command, context: CliContext): void {
       await context.print(render(await context.client.clusterTasks({ filters }), context.environment.now()));
       for (const name of names) {
         const { ClosedPorts, Warnings } = await context.client.service(name);
-        await context.printWarnings([...ClosedPorts, ...Warnings]);
+        await context.printWarnings([...ClosedPorts.map(({ Message }) => Message), ...Warnings]);
       }
     });
 }

@@ -192,7 +192,9 @@ async function printParts<Item>(
   const label = [`${stackLabel}=${stack}`];
   const services = await servicesOf(context, stack);
   await context.print(render(await find(withFilter(options, "label", label)), context.environment.now()));
-  await context.printWarnings(services.flatMap(({ ClosedPorts }) => ClosedPorts));
+  await context.printWarnings(
+    services.flatMap(({ ClosedPorts }) => ClosedPorts).map(({ Message }) => Message),
+  );
 }
 
 function removeCommand(command: Command, context: CliContext): void {

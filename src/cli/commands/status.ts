@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import type { Engine, Finding, Network, Node, Service } from "../../api/index.ts";
+import { isClusterCheck } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
@@ -134,16 +135,18 @@ function problemLines(problems: Status["Problems"], nodes: readonly Node[]): rea
   // A worker may lie, so what only workers say about the cluster is shown with their names.
   const isWorker = (name: string) =>
     nodes.some(({ Role, Hostname }) => Role === "worker" && `${name}.`.startsWith(`${Hostname}.`));
-  const lines = problems.slice(0, mostRows).flatMap(({ Node, Check, Level, Found, Advice }, at): Line[] => {
-    const isOfHost =
-      Node !== "" && (!/^(cluster|service|checks)\b/.test(Check) || Node.split(",").every(isWorker));
-    const text = `${Level.toUpperCase()}  ${isOfHost ? `${Node}: ` : ""}${Check}: ${Found}`;
-    const isSaidLater = at + 1 < mostRows && problems[at + 1]?.Advice === Advice;
-    return [
-      { text, level: Level },
-      ...(Advice === "" || isSaidLater ? [] : [{ text: `         ${Advice}` }]),
-    ];
-  });
+  const lines = problems
+    .slice(0, mostRows)
+    .flatMap(({ Node, Code, Check, Level, Found, Advice }, at): Line[] => {
+      const isShared = isClusterCheck(Code) || Code === "service" || Code === "node-unchecked";
+      const isOfHost = Node !== "" && (!isShared || Node.split(",").every(isWorker));
+      const text = `${Level.toUpperCase()}  ${isOfHost ? `${Node}: ` : ""}${Check}: ${Found}`;
+      const isSaidLater = at + 1 < mostRows && problems[at + 1]?.Advice === Advice;
+      return [
+        { text, level: Level },
+        ...(Advice === "" || isSaidLater ? [] : [{ text: `         ${Advice}` }]),
+      ];
+    });
   return [...lines, ...rest(problems.length, "weft doctor")];
 }
 

@@ -54,7 +54,11 @@ export async function waitForServices(
 
     const done = services.filter((_, index) => outcomes[index]?.state === "done");
     await context.printWarnings(
-      done.flatMap((one) => [...one.Problems, ...one.ClosedPorts, ...one.Warnings]),
+      done.flatMap((one) => [
+        ...one.Problems,
+        ...one.ClosedPorts.map(({ Message }) => Message),
+        ...one.Warnings,
+      ]),
     );
     if (outcome?.state !== "failed") return;
     if (outcome.task !== undefined) await printLastLogLines(context, outcome.task);

@@ -2,11 +2,8 @@ import { once } from "node:events";
 import { type AddressInfo, isIP, type Server } from "node:net";
 import { ExitError } from "../failures.ts";
 
-/** The end of the message for a port that is taken. */
-export const portInUse = "another program uses it: choose another port, or 0 for any free one";
-
 const listenFailures: Readonly<Record<string, string>> = {
-  EADDRINUSE: portInUse,
+  EADDRINUSE: "another program uses it: choose another port, or 0 for any free one",
   EACCES: "only root may use this port: choose one from 1024 on",
   EADDRNOTAVAIL: "this machine does not have the address",
 };

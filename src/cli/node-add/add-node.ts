@@ -1,5 +1,6 @@
 import { WeftClient } from "../../api/client/index.ts";
 import type { Node, NodeRole } from "../../api/index.ts";
+import { isClusterCheck } from "../../api/status/index.ts";
 import { isWeftError, systemClock, WeftError, waitUntil } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { type SshAddress, sshAddressText, sshLine } from "../ssh/ssh-address.ts";
@@ -121,7 +122,7 @@ function warnOfUnusedOptions(
 /** Leaves out what the daemon finds about its cluster, which is about to change. */
 async function warnOfFindings(context: CliContext, daemon: WeftClient, { host }: SshAddress): Promise<void> {
   const findings = (await daemon.doctor()).filter(
-    ({ Check, Level }) => (Level === "problem" || Level === "warning") && !Check.startsWith("cluster"),
+    ({ Code, Level }) => (Level === "problem" || Level === "warning") && !isClusterCheck(Code),
   );
   await context.printWarnings(findings.map((finding) => `${host}: ${findingText(finding)}`));
 }

@@ -131,7 +131,8 @@ async function tryPackage(
 }
 
 function refuseProblems(name: string, findings: readonly Finding[], wireguard: boolean): void {
-  const isNeeded = ({ Check }: Finding) => wireguard && Check === "kernel: WireGuard";
+  const isNeeded = ({ Code, Subject }: Finding) =>
+    wireguard && Code === "kernel-feature" && Subject === "WireGuard";
   const problems = findings
     .filter((one) => one.Level === "problem" || (one.Level !== "ok" && isNeeded(one)))
     .map(findingText);

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { NodeState } from "../../api/index.ts";
+import { NodeState, NodeStatusCode } from "../../api/index.ts";
 import { deepEqual, type Id } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { recordOf } from "../../store/index.ts";
@@ -9,20 +9,37 @@ import { Goodbye, Heartbeat } from "../protocol.ts";
 /** How a node is. It follows from the node's own words to a manager, and from their absence. Gossip has no part in it. */
 const NodeStatus = recordOf({
   state: NodeState,
+  code: NodeStatusCode,
   /** Why the node is not ready, or the warning of a node that is. */
   reason: z.string(),
   /** Set if the manager heard nobody at that time. Then the manager itself may have been cut off. */
   isDoubtful: z.literal(true).optional(),
-  /** Set if the node is down because its whole host stopped responding, not just its daemon. */
-  isUnreachable: z.literal(true).optional(),
 });
 export type NodeStatus = z.infer<typeof NodeStatus>;
 
-/** A node needs some seconds to find a restored manager. Until then it can get neither tasks nor addresses. */
-export const notHeardYet: NodeStatus = {
-  state: "disconnected",
-  reason: "it has not yet reached the manager that has restored the cluster",
+const statuses: Readonly<Record<NodeStatusCode, readonly [state: NodeState, reason: string]>> = {
+  ready: ["ready", ""],
+  unready: ["unready", ""],
+  shutdown: ["down", "its host has shut down"],
+  "daemon-stopped": ["away", "its daemon was stopped, and its containers go on"],
+  "awaiting-reconnect": ["disconnected", "it has not yet reached the manager that has restored the cluster"],
+  "manager-isolated": ["disconnected", "the manager hears no node, and may be cut off itself"],
+  "daemon-exited": ["disconnected", "its daemon has ended, and no manager has heard why"],
+  "no-heartbeat": ["disconnected", "its daemon runs, but no manager hears it"],
+  "host-unreachable": ["down", "its host does not answer"],
+  "daemon-crashed": ["down", "its daemon has ended without a word"],
+  "grace-expired": ["down", "its daemon has not returned in time"],
+  removed: ["down", "it was removed"],
 };
+
+/** Builds a status from its code. `reported` is the node's own warning or not-ready reason. */
+export function nodeStatus(code: NodeStatusCode, reported?: string): NodeStatus {
+  const [state, reason] = statuses[code];
+  return { state, code, reason: reported ?? reason };
+}
+
+/** A node needs some seconds to find a restored manager. Until then it can get neither tasks nor addresses. */
+export const notHeardYet: NodeStatus = nodeStatus("awaiting-reconnect");
 
 /** The times after which a silent node loses its tasks, in ms. */
 export const LivenessTimes = recordOf({
@@ -81,13 +98,12 @@ export function reportedBy(reader: StoreReader, node: Id): ReportedRecord {
 export function statusOf(reader: StoreReader, node: Id): NodeStatus {
   const silence = silenceTable.get(reader, node);
   const goodbye = goodbyeTable.get(reader, node);
-  if (goodbye?.Reason === "shutdown") return { state: "down", reason: "its host has shut down" };
+  if (goodbye?.Reason === "shutdown") return nodeStatus("shutdown");
   if (silence?.state === "down") return silence;
-  if (goodbye !== undefined)
-    return { state: "away", reason: "its daemon was stopped, and its containers go on" };
+  if (goodbye !== undefined) return nodeStatus("daemon-stopped");
   if (silence !== undefined) return silence;
   const { Hindrance, Warning = "" } = reportedBy(reader, node);
-  return { state: Hindrance === "" ? "ready" : "unready", reason: Hindrance || Warning };
+  return Hindrance === "" ? nodeStatus("ready", Warning) : nodeStatus("unready", Hindrance);
 }
 
 /** Whether the managers hear a node with this status. */

@@ -7,7 +7,7 @@ import {
   goodbyeTable,
   type LivenessTimes,
   type NodeStatus,
-  notHeardYet,
+  nodeStatus,
   silenceTable,
   statusOf,
 } from "./node-status.ts";
@@ -111,7 +111,7 @@ export class NodeWatch {
     const silent: SilentNode[] = [];
     let hearsOthers = false;
     for (const { id, address } of nodes) {
-      const { state, reason } = statusOf(this.#store, id);
+      const { state, code } = statusOf(this.#store, id);
       if (!this.#firstSeen.has(id)) this.#firstSeen.set(id, now);
       if (now - this.#lastHeard(id) < times.heartbeatTimeout / 2) {
         verdicts.set(id, undefined);
@@ -126,7 +126,7 @@ export class NodeWatch {
           address,
           heard,
           isAway: state === "away",
-          isUnheard: reason === notHeardYet.reason,
+          isUnheard: code === "awaiting-reconnect",
         });
         hearsOthers ||= now - signs.answered < times.heartbeatTimeout / 2;
       }
@@ -174,26 +174,18 @@ export class NodeWatch {
     const { id, heard, isAway, isUnheard, sent, answered, accepted, refusedSince } = node;
     const isOverdue = (...signs: readonly number[]) => now - Math.max(heard, ...signs) > heartbeatTimeout;
     if (!isOverdue()) return undefined;
-    if (doubtsItself)
-      return { state: "disconnected", reason: "the manager hears no node, and may be cut off itself" };
+    if (doubtsItself) return nodeStatus("manager-isolated");
     const excused = isAway ? this.#deaf : Math.max(this.#deaf, this.#excused.get(id) ?? this.#deaf);
     if (!isOverdue(excused)) return undefined;
     const hasMissedProbe = sent > Math.max(heard, answered);
-    if (isOverdue(answered))
-      return hasMissedProbe
-        ? { state: "down", reason: "its host does not answer", isUnreachable: true }
-        : undefined;
+    if (isOverdue(answered)) return hasMissedProbe ? nodeStatus("host-unreachable") : undefined;
     // Nobody has started a crashed daemon again, so nobody will look after its tasks.
     // A daemon that fell silent while this manager could not hear may have said goodbye in vain.
     // The time counts from the first refusal: the daemon may have run until then, behind a cut.
-    if (!isAway && isOverdue(refusedSince) && heard > this.#deaf)
-      return { state: "down", reason: "its daemon has ended without a word" };
-    if (now - heard > restartGrace) return { state: "down", reason: "its daemon has not returned in time" };
+    if (!isAway && isOverdue(refusedSince) && heard > this.#deaf) return nodeStatus("daemon-crashed");
+    if (now - heard > restartGrace) return nodeStatus("grace-expired");
     if (isAway || isUnheard) return undefined;
-    const reason = isOverdue(accepted)
-      ? "its daemon has ended, and no manager has heard why"
-      : "its daemon runs, but no manager hears it";
-    return { state: "disconnected", reason };
+    return nodeStatus(isOverdue(accepted) ? "daemon-exited" : "no-heartbeat");
   }
 
   #lastHeard(node: Id): number {

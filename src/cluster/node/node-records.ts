@@ -1,4 +1,4 @@
-import { Events, type Id, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
+import { Events, type Id, isWeftError, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import { type ClusterHost, isEncrypted } from "../../drivers/index.ts";
 import {
   FolderStore,
@@ -292,7 +292,7 @@ function checked<T>(read: () => T): T {
   try {
     return read();
   } catch (cause) {
-    const [what] = messageOf(cause).split(": ");
+    const what = (isWeftError(cause) && cause.details.problem) || messageOf(cause);
     throw new WeftError(
       "BAD_ANSWER",
       `this node ${what}: see whether the manager has the same version of weft`,

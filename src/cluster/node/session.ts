@@ -3,7 +3,7 @@ import type { HostFacts } from "../../facts/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import type { NodeJob } from "../feature.ts";
 import { HostProbes, probeEveryMs } from "../host-probes.ts";
-import { defaultTimes, type NodeStatus } from "../manager/node-status.ts";
+import { defaultTimes, type NodeStatus, nodeStatus } from "../manager/node-status.ts";
 import { type Goodbye, type Heartbeat, longestMessage } from "../protocol.ts";
 import { forgetQuestions } from "../questions/questions.ts";
 import { WireguardKeeper } from "../wireguard/wireguard-keeper.ts";
@@ -216,7 +216,7 @@ export class Session {
       manager === undefined ? [] : nodes.map(({ id, hostname }) => ({ hostname, ...manager.statusOf(id) }));
     const reason = this.#hindrance(this.follower.unfollowedMs);
     if (manager === undefined && own !== undefined && reason !== "")
-      return [{ hostname: own.hostname, state: "unready", reason }];
+      return [{ hostname: own.hostname, ...nodeStatus("unready", reason) }];
     return all.filter(({ reason }) => reason !== "");
   }
 

@@ -184,10 +184,8 @@ export function inUse(
     (endpoint && `belongs to endpoint ${endpoint.name}`) ??
     reserved.find(([, one]) => one !== undefined && addressPart(one) === address)?.[0];
   // A cluster's manager knows the holders on other hosts.
-  const told =
-    refusal === undefined || refusal.message.startsWith("Address already in use")
-      ? ""
-      : `: ${refusal.message}`;
+  // An allocator reports only `details.address`, which adds nothing to this message.
+  const told = refusal === undefined || refusal.details.address !== undefined ? "" : `: ${refusal.message}`;
   const words = use === undefined ? told : `: ${address} ${use}`;
   return new WeftError("ADDRESS_IN_USE", `Address already in use${words}`, { details: { address } });
 }

@@ -8,6 +8,8 @@ import { type CnmContext, nameOfOwner, sandboxOwner, serviceOwner } from "../con
 export type HostDrift = (Drift | GoneLink | TakenPortDrift) & {
   /** Whose object it is: `network front`, `sandbox web`, `web on front`. Empty for what the whole host shares. */
   readonly usedBy: readonly string[];
+  /** IDs of the endpoints that use the object. */
+  readonly endpoints?: readonly string[];
 };
 
 /** A missing host link that networks are built on. weft did not create it and cannot restore it. */
@@ -33,10 +35,12 @@ export function hostDrifts(context: CnmContext, drifts: readonly Drift[]): reado
   for (const drift of drifts) {
     const { identity } = drift;
     const usedBy = usersOf(context, identity);
+    const owners = [...(context.reconciler.desired.get(identity)?.owners.keys() ?? [])];
+    const endpoints = owners.flatMap((owner) => /^endpoint:(.+)/.exec(owner)?.[1] ?? []);
     const wanted = drift.drift === "missing" ? drift.wanted : undefined;
     if (wanted?.kind === "link" && wanted.spec.type === "adopted" && wanted.netns === hostNetns)
-      gone.push({ drift: "interface gone", identity, wanted, usedBy });
-    else rest.push({ ...drift, usedBy });
+      gone.push({ drift: "interface gone", identity, wanted, usedBy, endpoints });
+    else rest.push({ ...drift, usedBy, endpoints });
   }
   return [...gone, ...rest];
 }

@@ -315,13 +315,10 @@ function explainNetnsError(
   { call, errnoName, details }: KernelError,
   path: string | undefined,
 ): string | undefined {
-  const { object } = details;
+  const { object, reason } = details;
   if (path === undefined || typeof object !== "string") return undefined;
   const invalid = `invalid network namespace ${JSON.stringify(path)}`;
-  // makeNetns of src/kernel/linux/linux-kernel.ts says what is wrong behind the path.
-  const reason = `${path}, which is `;
-  if (call === "mount" && object.startsWith(reason))
-    return `${invalid}: it is ${object.slice(reason.length)}`;
+  if (object === path && reason !== undefined) return `${invalid}: it is ${reason}`;
   if (call === "setns" && errnoName === "EINVAL") return `${invalid}: it is not a network namespace`;
   if (call !== "open" || object !== path) return undefined;
   return `${invalid}: ${errnoName === "ENOENT" ? "there is no such file" : `it cannot be opened: ${errnoName}`}`;

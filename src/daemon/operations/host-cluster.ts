@@ -332,6 +332,7 @@ export class HostCluster implements ClusterOperations {
       Availability: availability,
       Labels: { ...labels },
       Status: this.#node.manager.statusOf(id).state,
+      StatusCode: this.#node.manager.statusOf(id).code,
       Message: this.#messageAbout(node, losses),
       Address: address,
       DataAddress: vtep,

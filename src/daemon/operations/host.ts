@@ -338,6 +338,7 @@ function driftView(drift: HostDrift): DriftItem {
     Drift: drift.drift,
     Object: drift.identity,
     UsedBy: [...drift.usedBy],
+    ...(drift.endpoints?.length ? { EndpointIDs: [...drift.endpoints] } : {}),
     ...("wanted" in drift ? { Wanted: drift.wanted } : {}),
     ...("found" in drift ? { Found: drift.found } : {}),
   };

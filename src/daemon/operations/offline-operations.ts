@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import { checkRecords, restoreRecords } from "../../cnm/index.ts";
 import { type Folders, howToStart, isWeftError, WeftError } from "../../core/index.ts";
 import { diagnose } from "../../explain/index.ts";
@@ -85,7 +85,7 @@ export async function examineHost(socket: string): Promise<readonly Finding[]> {
   try {
     return [
       ...(await diagnose(facts)),
-      { Check: "daemon", Level: "note", Found: "not running", Advice: howToStart(socket) },
+      { ...checkOf("daemon"), Level: "note", Found: "not running", Advice: howToStart(socket) },
     ];
   } finally {
     facts.close();

@@ -71,7 +71,7 @@ async function add(config: NetworkConfig, attachment: CniAttachment, client: Wef
 
 /** Throws CniError if the container is not connected as ADD has answered, or if the kernel has lost a part of it. */
 async function check(
-  { name, prevResult }: NetworkConfig,
+  { prevResult }: NetworkConfig,
   { container, ifname }: CniAttachment,
   client: WeftClient,
 ): Promise<undefined> {
@@ -92,7 +92,7 @@ async function check(
         cniCodes.refused,
         `${ifname} has the address ${address}, which is not in prevResult`,
       );
-  const lost = (await client.drift()).find(({ UsedBy }) => UsedBy.includes(`${sandbox.Name} on ${name}`));
+  const lost = (await client.drift()).find(({ EndpointIDs }) => EndpointIDs?.includes(endpoint.EndpointID));
   if (lost !== undefined)
     throw new CniError(
       cniCodes.refused,

@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { Controller, Network } from "../../cnm/index.ts";
 import { addressPart, isWeftError } from "../../core/index.ts";
 import { probesForConflicts } from "../../drivers/index.ts";
@@ -20,7 +20,7 @@ export async function addressFindings(
 function fullPoolFindings(network: Network): readonly Finding[] {
   const full = network.status().pools.filter(({ available }) => available === 0n);
   return full.map(({ pool }) => ({
-    Check: `addresses of ${network.name}`,
+    ...checkOf("addresses", network.name),
     Level: "note",
     Found: `no address of ${pool} is free: no further sandbox can join`,
     Advice: "remove sandboxes that nobody needs, or use a network with a larger --subnet or --ip-range",
@@ -50,7 +50,7 @@ async function heldAddressFindings(
     windowMs,
   });
   return held.map(({ address, mac }) => ({
-    Check: `addresses of ${network.name}`,
+    ...checkOf("addresses", network.name),
     Level: "problem",
     Found: `${address} also belongs to ${mac}, another machine on ${underlay.link}`,
     Advice:
@@ -68,7 +68,7 @@ async function newNetworkFindings(controller: Pick<Controller, "twin">): Promise
     if (!isWeftError(error, "POOLS_EXHAUSTED")) return [];
     return [
       {
-        Check: "addresses of new networks",
+        ...checkOf("address-pools"),
         Level: "note",
         Found: "no subnet is left for another network",
         Advice:

@@ -1,15 +1,14 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { AwaitedNode, TwoAddresses } from "../../cluster/index.ts";
 import { type Id, shortId } from "../../core/index.ts";
 
 /** Returns what a replacement of the CA waits for. A stolen certificate counts until the replacement has ended. */
 export function caFindings(awaited: readonly AwaitedNode[] | undefined): readonly Finding[] {
   if (awaited === undefined) return [];
-  const Check = "cluster: CA";
   const names = awaited.map(({ node }) => node.hostname).join(", ");
   return [
     {
-      Check,
+      ...checkOf("cluster-ca"),
       Level: "warning",
       Found: `it is being replaced, and waits for ${names || "its next step"}`,
       Advice:
@@ -20,7 +19,7 @@ export function caFindings(awaited: readonly AwaitedNode[] | undefined): readonl
         ? []
         : [
             {
-              Check: `${Check}: node ${node.hostname}`,
+              ...checkOf("cluster-node-identity", node.hostname),
               Level: "problem",
               ...twoAddressesFinding(node.id, addresses),
             },

@@ -1,4 +1,4 @@
-import { type Finding, nodeFinding } from "../../api/index.ts";
+import { checkOf, type Finding, nodeFinding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import { caFindings } from "./ca-findings.ts";
 import { pathFindings } from "./path-findings.ts";
@@ -19,13 +19,13 @@ export function clusterFindings({
   hiddenSubnets,
   isManager,
 }: NodeHealth): readonly Finding[] {
-  const Check = "cluster";
+  const check = checkOf("cluster-reachability");
   const others = [
     quorumFinding(quorum),
     ...unready.map(({ hostname, state, reason }) => nodeFinding(hostname, state, reason)),
     ...unequipped.map(
       ({ network, reason }): Finding => ({
-        Check: `${Check}: network ${network.name}`,
+        ...checkOf("cluster-network", network.name),
         Level: "warning",
         Found: `it is not on this node: ${reason}`,
         Advice: "if this node should stay without it, keep the network's services away by a constraint",
@@ -38,10 +38,10 @@ export function clusterFindings({
     ...pathFindings(paths),
   ];
   if (silent.length === 0)
-    return [{ Check, Level: "ok", Found: `all ${nodes} nodes answer`, Advice: "" }, ...others];
+    return [{ ...check, Level: "ok", Found: `all ${nodes} nodes answer`, Advice: "" }, ...others];
   return [
     {
-      Check,
+      ...check,
       Level: "warning",
       Found: `${silent.join(", ")} ${silent.length === 1 ? "does" : "do"} not answer`,
       Advice:
@@ -53,7 +53,7 @@ export function clusterFindings({
 
 function droppedFinding(count: number): Finding {
   return {
-    Check: "cluster: gossip",
+    ...checkOf("cluster-gossip"),
     Level: "note",
     Found: `${count} entries of other nodes did not count since the daemon's start`,
     Advice:

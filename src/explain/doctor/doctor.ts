@@ -1,4 +1,4 @@
-import type { Engine, Finding } from "../../api/index.ts";
+import { checkOf, type Engine, type Finding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import { type Controller, type HostDrift, offenseMinutes } from "../../cnm/index.ts";
 import { type FailingJob, isWeftError, messageOf } from "../../core/index.ts";
@@ -87,7 +87,7 @@ async function daemonFindings(
     ...floodFindings(facts, controller),
     ...controller.connectionLimit.offenders().map(offenderFinding),
     ...controller.policies.gaps().map(({ network, level, text, advice }) => ({
-      Check: `policies of ${network}`,
+      ...checkOf("policies", network),
       Level: level,
       Found: text,
       Advice: advice,
@@ -100,7 +100,7 @@ async function daemonFindings(
 
 function offenderFinding(name: string): Finding {
   return {
-    Check: "connection limit",
+    ...checkOf("connection-limit"),
     Level: "warning",
     Found: `new connections from ${name} were blocked in the last ${offenseMinutes} minutes because the conntrack table was nearly full`,
     Advice: "check its traffic with weft flows; if it is legitimate, raise net.netfilter.nf_conntrack_max",
@@ -109,14 +109,16 @@ function offenderFinding(name: string): Finding {
 
 function jobFinding({ component, name, error }: FailingJob): Finding {
   const Advice = "remove the cause that the message names; weft then tries again by itself";
-  return { Check: `${component}: ${name}`, Level: "problem", Found: messageOf(error), Advice };
+  const check =
+    component === "cluster" ? checkOf("cluster-job", name) : checkOf("job", `${component}: ${name}`);
+  return { ...check, Level: "problem", Found: messageOf(error), Advice };
 }
 
 function featureFinding({ name, available, module, neededFor }: Feature): Finding {
-  const Check = `kernel: ${name}`;
-  if (available) return { Check, Level: "ok", Found: "available", Advice: "" };
+  const check = checkOf("kernel-feature", name);
+  if (available) return { ...check, Level: "ok", Found: "available", Advice: "" };
   return {
-    Check,
+    ...check,
     Level: "note",
     Found: `missing; needed for ${neededFor}`,
     Advice: `load the module ${module}, or use a kernel that has it`,
@@ -125,21 +127,21 @@ function featureFinding({ name, available, module, neededFor }: Feature): Findin
 
 /** Checks the programs that `weft run` needs. Networks for namespaces of other programs work without them. */
 function runtimeFindings(): readonly Finding[] {
-  const Check = "containers";
+  const check = checkOf("runtime");
   let programs: Programs;
   try {
     programs = findPrograms();
   } catch (error) {
     if (!isWeftError(error, "RUNTIME_MISSING")) throw error;
     const Found = "commands cannot run, but networks for existing namespaces work";
-    return [{ Check, Level: "warning", Found, Advice: messageOf(error) }];
+    return [{ ...check, Level: "warning", Found, Advice: messageOf(error) }];
   }
   const problem = cgroupProblem(programs);
   return [
-    { Check, Level: "ok", Found: `${programs.runtime}, ${programs.monitor}`, Advice: "" },
+    { ...check, Level: "ok", Found: `${programs.runtime}, ${programs.monitor}`, Advice: "" },
     problem === undefined
-      ? { Check: "cgroups", Level: "ok", Found: "writable", Advice: "" }
-      : { Check: "cgroups", Level: "problem", ...problem },
+      ? { ...checkOf("cgroups"), Level: "ok", Found: "writable", Advice: "" }
+      : { ...checkOf("cgroups"), Level: "problem", ...problem },
     ...appArmorFindings(),
   ];
 }
@@ -148,14 +150,14 @@ function appArmorFindings(): readonly Finding[] {
   const { isEnabled, parser } = appArmorState();
   if (!isEnabled || parser !== undefined) return [];
   const Found = "apparmor_parser is missing, so containers run without an AppArmor profile";
-  return [{ Check: "AppArmor", Level: "warning", Found, Advice: "install the apparmor package" }];
+  return [{ ...checkOf("apparmor"), Level: "warning", Found, Advice: "install the apparmor package" }];
 }
 
 function imageFinding(): Finding {
   const Found = findProgram("skopeo");
-  if (Found !== undefined) return { Check: "images", Level: "ok", Found, Advice: "" };
+  if (Found !== undefined) return { ...checkOf("images"), Level: "ok", Found, Advice: "" };
   return {
-    Check: "images",
+    ...checkOf("images"),
     Level: "note",
     Found: "skopeo is missing, so only Docker or Podman can run images here",
     Advice: "install it, on Debian by `apt-get install skopeo`",
@@ -171,7 +173,7 @@ function forwardingFindings(
   const routes = facts.linksWithAdvertisedRoute();
   const findings: Finding[] = [
     {
-      Check: "forwarding: IPv4",
+      ...checkOf("forwarding", "IPv4"),
       Level: four || !forwards ? "ok" : "problem",
       Found: four ? "on" : "off",
       Advice:
@@ -180,7 +182,7 @@ function forwardingFindings(
   ];
   if (routes.length === 0) return findings;
   findings.push({
-    Check: "forwarding: IPv6",
+    ...checkOf("forwarding", "IPv6"),
     Level: "note",
     Found: `${routes.join(", ")} has its default route from router advertisements`,
     Advice:
@@ -193,11 +195,16 @@ function firewallFindings(
   facts: Pick<HostFacts, "foreignForwardChains" | "usesLegacyIptables">,
 ): readonly Finding[] {
   const findings = facts.foreignForwardChains().map(({ family, table, chain, acceptIn }): Finding => {
-    const Check = `firewall: ${family} ${table} ${chain}`;
+    const check = checkOf("firewall", `${family} ${table} ${chain}`);
     if (acceptIn === undefined)
-      return { Check, Level: "ok", Found: "accepts forwarded packets for which it has no rule", Advice: "" };
+      return {
+        ...check,
+        Level: "ok",
+        Found: "accepts forwarded packets for which it has no rule",
+        Advice: "",
+      };
     return {
-      Check,
+      ...check,
       Level: "note",
       Found: "drops forwarded packets for which it has no rule",
       Advice: `weft adds one rule to the chain ${acceptIn}, which lets its own traffic pass unless a specific rule drops it`,
@@ -207,7 +214,7 @@ function firewallFindings(
   return [
     ...findings,
     {
-      Check: "firewall: iptables-legacy",
+      ...checkOf("firewall", "iptables-legacy"),
       Level: "warning",
       Found: "iptables-legacy has tables in use, which weft cannot read",
       Advice:
@@ -217,12 +224,12 @@ function firewallFindings(
 }
 
 function bridgeNetfilterFinding(facts: Pick<HostFacts, "sysctl">): Finding {
-  const Check = "bridge netfilter";
+  const check = checkOf("bridge-netfilter");
   const value = facts.sysctl("net/bridge/bridge-nf-call-iptables");
   if (value !== "1")
-    return { Check, Level: "ok", Found: value === undefined ? "not loaded" : "off", Advice: "" };
+    return { ...check, Level: "ok", Found: value === undefined ? "not loaded" : "off", Advice: "" };
   return {
-    Check,
+    ...check,
     Level: "note",
     Found: "on: frames between sandboxes of one network pass the host's firewall rules",
     Advice: "this costs throughput: weft turns it off unless another program needs it",
@@ -237,7 +244,7 @@ function diskFindings(root: string): readonly Finding[] {
   if (free >= littleRoom) return [];
   return [
     {
-      Check: "disk",
+      ...checkOf("disk"),
       Level: "problem",
       Found: `${Math.floor(Math.max(0, free) / 1024 / 1024)} MB are free for ${root}: when the disk is full, nothing new can be created`,
       Advice: "free some space there",
@@ -251,16 +258,16 @@ function driftFindings(drifts: readonly HostDrift[]): readonly Finding[] {
   return [
     ...taken.map(
       ({ identity, usedBy }): Finding => ({
-        Check: `port ${identity}`,
+        ...checkOf("port-conflict", identity),
         Level: "problem",
         Found: `another program has the port of ${usedBy.join(", ")}: it gets no clients, but those that need weft's proxy are refused`,
         Advice: "stop that program, which `ss -ltunp` names; weft then takes the port back",
       }),
     ),
     others === 0
-      ? { Check: "drift", Level: "ok", Found: "the host is in the wanted state", Advice: "" }
+      ? { ...checkOf("drift"), Level: "ok", Found: "the host is in the wanted state", Advice: "" }
       : {
-          Check: "drift",
+          ...checkOf("drift"),
           Level: "problem",
           Found: `${others} objects differ from the wanted state`,
           Advice: "`weft drift` lists them, and `weft drift --repair` repairs them",

@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import {
   droppedFloods,
@@ -32,7 +32,7 @@ export function floodFindings(
       if (frames === undefined) return [];
       return [
         {
-          Check: `floods on ${network.name}`,
+          ...checkOf("floods", network.name),
           Level: "warning",
           Found: `${frames} frames of ${name} did not reach the other nodes, the last one within ${floodMemoryMinutes} minutes`,
           Advice: advice,

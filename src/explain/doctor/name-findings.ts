@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import { type Controller, sameName } from "../../cnm/index.ts";
 
 /**
@@ -21,7 +21,7 @@ export function hiddenNameFindings(
         if (holder === undefined) return [];
         return [
           {
-            Check: `name ${name}`,
+            ...checkOf("name-collision", name),
             Level: "warning",
             Found: `on network ${controller.network(network).name}, it leads to service ${holder.name} and not to container ${sandbox.containerId}`,
             Advice: "give the container or the service another name or alias",

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import type { Network } from "../../cnm/index.ts";
 import { contains, containsPrefix, lengthOf, overlaps, type Prefix, parseAddress } from "../../core/index.ts";
@@ -36,7 +36,7 @@ export function hiddenServerFindings(
     silent
       .filter((server) => isIP(server) !== 0 && contains(routed.subnet, parseAddress(server)))
       .map((server) => ({
-        Check: `addresses of ${routed.network.name}`,
+        ...checkOf("addresses", routed.network.name),
         Level: "problem",
         Found: `the name server ${server} does not answer: the host looks for it in this network, whose subnet is ${routed.subnet}`,
         Advice: adviceToMove(routed),
@@ -83,7 +83,7 @@ export function overlapFindings(
       ...(network.driver === "overlay" ? nodeOverlaps(subnet, others) : []),
     ];
     return found.map((one) => ({
-      Check: `addresses of ${network.name}`,
+      ...checkOf("addresses", network.name),
       ...one,
       Advice: adviceToMove(routed),
     }));

@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { NodePath } from "../../cluster/index.ts";
 
 /** Reports the ways to other nodes that lose large packets, or that weft cannot check. */
@@ -8,23 +8,23 @@ export function pathFindings(paths: readonly NodePath[]): readonly Finding[] {
     const same = paths.filter(({ result, linkMtu }) => result && result.mtu === mtu && mtu !== linkMtu);
     const [path] = same;
     if (path === undefined) return [];
-    const Check = `path to ${same.map(({ node }) => node.hostname).join(", ")}`;
-    return mtu === undefined ? silent(Check) : narrow(Check, mtu, path.linkMtu);
+    const nodes = same.map(({ node }) => node.hostname).join(", ");
+    return mtu === undefined ? silent(nodes) : narrow(nodes, mtu, path.linkMtu);
   });
 }
 
-function silent(Check: string): Finding {
+function silent(nodes: string): Finding {
   return {
-    Check,
+    ...checkOf("path-mtu", nodes),
     Level: "note",
     Found: "a firewall drops large ICMP echo requests, so weft cannot find the largest packets that arrive",
     Advice: "let them through between all nodes: until then, weft relies on the MTU of the nodes' links",
   };
 }
 
-function narrow(Check: string, mtu: number, linkMtu: number): Finding {
+function narrow(nodes: string, mtu: number, linkMtu: number): Finding {
   return {
-    Check,
+    ...checkOf("path-mtu", nodes),
     Level: "warning",
     Found: `packets of more than ${mtu} bytes are lost, although this host's link allows ${linkMtu}`,
     Advice: `overlay networks use smaller packets, as far as their IPv6 allows. Other programs may hang: give the link, or the route, an MTU of ${mtu}, or let the ICMP errors of routers through`,

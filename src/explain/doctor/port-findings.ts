@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { Sandbox } from "../../cnm/index.ts";
 import { familyOf, type IpAddress, isLoopback } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
@@ -59,5 +59,5 @@ function addressFindings(
 }
 
 function warning(what: string, Found: string, Advice: string): Finding {
-  return { Check: `published ports: ${what}`, Level: "warning", Found, Advice };
+  return { ...checkOf("published-ports", what), Level: "warning", Found, Advice };
 }

@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { Quorum } from "../../cluster/index.ts";
 
 /** Says how many managers the cluster may lose, and what to do if that is too few. */
@@ -10,7 +10,7 @@ export function quorumFinding({ voters, needed, silent, joining, leadership }: Q
     Advice: string,
     state = `${answering - needed} may be lost`,
   ): Finding => ({
-    Check: "cluster: managers",
+    ...checkOf("cluster-quorum"),
     Level,
     Found: `${count}: ${state}`,
     Advice,

@@ -1,5 +1,5 @@
 import { Resolver } from "node:dns/promises";
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import { type Family, isLinkLocal } from "../../core/index.ts";
 import { type HostFacts, isForwarding, parseResolvConf, type WayOut } from "../../facts/index.ts";
 import { hiddenServerFindings, type RoutedSubnet } from "./overlap-findings.ts";
@@ -12,12 +12,12 @@ export function wayOutFindings(facts: Pick<HostFacts, "wayOut" | "downLinks">): 
     return way === undefined ? [] : [wayOutFinding(family, way)];
   });
   if (findings.length > 0) return findings;
-  const Check = "way out";
+  const check = checkOf("default-route");
   const [down] = facts.downLinks();
   if (down === undefined)
     return [
       {
-        Check,
+        ...check,
         Level: "warning",
         Found: "no route leads to the Internet: the host and its sandboxes reach only networks nearby",
         Advice: "add a default route (ip route add default via ROUTER), unless this host should have none",
@@ -25,7 +25,7 @@ export function wayOutFindings(facts: Pick<HostFacts, "wayOut" | "downLinks">): 
     ];
   return [
     {
-      Check,
+      ...check,
       Level: "problem",
       Found: `no route leads to the Internet, and ${down} is down`,
       Advice: `ip link set ${down} up, then restore the default route (ip route add default via ROUTER)`,
@@ -34,8 +34,8 @@ export function wayOutFindings(facts: Pick<HostFacts, "wayOut" | "downLinks">): 
 }
 
 function wayOutFinding(family: Family, { link, gateway, source }: WayOut): Finding {
-  const Check = `way out: IPv${family}`;
-  const problem = (Found: string, Advice: string): Finding => ({ Check, Level: "problem", Found, Advice });
+  const check = checkOf("egress", `IPv${family}`);
+  const problem = (Found: string, Advice: string): Finding => ({ ...check, Level: "problem", Found, Advice });
   const { name, kind, ours, running } = link;
   // A bridge of weft may lead to a router. The host's end of a sandbox's interface never does.
   if (ours && (kind === "veth" || gateway === undefined))
@@ -53,7 +53,12 @@ function wayOutFinding(family: Family, { link, gateway, source }: WayOut): Findi
       `${name}, which has only the automatic address ${source}: no DHCP server has answered`,
       "check the DHCP server, or give the interface an address",
     );
-  return { Check, Level: "ok", Found: gateway === undefined ? name : `${name}, by ${gateway}`, Advice: "" };
+  return {
+    ...check,
+    Level: "ok",
+    Found: gateway === undefined ? name : `${name}, by ${gateway}`,
+    Advice: "",
+  };
 }
 
 /**
@@ -65,7 +70,7 @@ export function linkForwardingFindings(
 ): readonly Finding[] {
   if (!isForwarding(facts, 4)) return [];
   return facts.linksWithoutForwarding().map((link) => ({
-    Check: `forwarding: ${link}`,
+    ...checkOf("forwarding", link),
     Level: "problem",
     Found:
       "off: the host forwards no packets from there, so published ports and connections of sandboxes fail",
@@ -79,7 +84,7 @@ export function tableFindings(facts: Pick<HostFacts, "kernelTables">): readonly 
     .kernelTables()
     .filter(({ used, limit }) => used > 0.9 * limit)
     .map(({ holds, used, limit, sysctl }) => ({
-      Check: `kernel table: ${holds}`,
+      ...checkOf("kernel-table", holds),
       Level: "problem",
       Found: `${used} of ${limit} entries: when it is full, the kernel drops packets`,
       Advice: `sysctl -w ${sysctl}=${2 * limit}, and write it to /etc/sysctl.d`,
@@ -94,7 +99,7 @@ export async function nameserverFindings(
   dns: readonly string[],
   subnets: readonly RoutedSubnet[],
 ): Promise<readonly Finding[]> {
-  const Check = "external names";
+  const check = checkOf("upstream-dns");
   const hosts = parseResolvConf(facts.resolvConf()).nameservers.map(({ address, zone }) =>
     zone === undefined ? address : `${address}%${zone}`,
   );
@@ -102,7 +107,7 @@ export async function nameserverFindings(
   if (servers.length === 0)
     return [
       {
-        Check,
+        ...check,
         Level: "warning",
         Found: "the host's resolv.conf has no name server: sandboxes find each other, but no external names",
         Advice: `add a name server there, or set "dns" in weft's configuration`,
@@ -111,13 +116,13 @@ export async function nameserverFindings(
   // Node's resolver ignores the interface of a link-local address, so it cannot ask such a server.
   const asked = servers.filter((server) => !server.includes("%"));
   if (asked.length === 0)
-    return [{ Check, Level: "note", Found: `cannot check ${servers.join(", ")}: link-local`, Advice: "" }];
+    return [{ ...check, Level: "note", Found: `cannot check ${servers.join(", ")}: link-local`, Advice: "" }];
   const answers = await Promise.all(asked.map(doesAnswer));
   const silent = asked.filter((_, index) => answers[index] === false);
   if (silent.length === 0)
     return [
       {
-        Check,
+        ...check,
         Level: "ok",
         Found: `${asked.join(", ")} answer${asked.length === 1 ? "s" : ""}`,
         Advice: "",
@@ -127,7 +132,7 @@ export async function nameserverFindings(
   if (hidden.length > 0) return hidden;
   return [
     {
-      Check,
+      ...check,
       Level: silent.length === servers.length ? "warning" : "note",
       Found: `no answer from ${silent.join(", ")}`,
       Advice: `replace ${silent.length === 1 ? "it" : "them"} in ${dns.length > 0 ? `"dns" of weft's configuration` : "the host's resolv.conf"}, or check the way there`,

@@ -1,4 +1,4 @@
-import { type Finding, listenAdvice, serviceFindings } from "../../api/index.ts";
+import { checkOf, type Finding, listenAdvice, serviceFindings } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller, Sandbox } from "../../cnm/index.ts";
 import { type ContainerRegistry, deafness, listenersIn } from "../../containers/index.ts";
@@ -49,7 +49,7 @@ function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
     return why === ""
       ? []
       : {
-          Check: `container ${sandbox.containerId}`,
+          ...checkOf("container", sandbox.containerId),
           Level: isSilent || isReady ? "warning" : "problem",
           Found: `it ${why}`,
           Advice: listenAdvice,

@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import type { Underlay } from "../../drivers/index.ts";
 import type { HostFacts, Platform, WireLink } from "../../facts/index.ts";
@@ -43,7 +43,7 @@ function candidateFindings(facts: UnderlayFacts, platform: Platform | undefined)
   return [
     ...wireless.map(
       (link): Finding => ({
-        Check: `underlay: ${link.name}`,
+        ...checkOf("underlay", link.name),
         Level: "note",
         Found:
           "wireless: the access point accepts one MAC address for each station, so the link cannot be the parent of macvlan networks or a port of a bridge",
@@ -54,7 +54,7 @@ function candidateFindings(facts: UnderlayFacts, platform: Platform | undefined)
       ? []
       : [
           {
-            Check: "underlay: machine",
+            ...checkOf("underlay", "machine"),
             Level: "note",
             Found: `${platform}: ${platformRules[platform].macs}`,
             Advice: `before you create a macvlan network: ${platformRules[platform].forMacs}`,
@@ -71,7 +71,7 @@ function networkFindings(
   const { name, underlay } = network;
   const at = underlay.port ?? underlay.link;
   const finding = (what: string, Level: Finding["Level"], Found: string, Advice = ""): Finding => ({
-    Check: `underlay of ${name}: ${what}`,
+    ...checkOf("network-underlay", `${name}: ${what}`),
     Level,
     Found,
     Advice,
@@ -81,7 +81,7 @@ function networkFindings(
     const advice = "restore the interface; `weft drift --repair` restores weft's own part";
     return [finding("link", "problem", `${at} does not exist: the network cannot reach the outside`, advice)];
   }
-  const checks: readonly (Omit<Finding, "Check"> & { readonly what: string })[] = [
+  const checks: readonly (Pick<Finding, "Level" | "Found" | "Advice"> & { readonly what: string })[] = [
     linkCheck(link),
     ...wirelessCheck(link, underlay),
     ...platformCheck(platform, underlay),
@@ -91,7 +91,7 @@ function networkFindings(
   return checks.map(({ what, Level, Found, Advice }) => finding(what, Level, Found, Advice));
 }
 
-type Check = Omit<Finding, "Check"> & { readonly what: string };
+type Check = Pick<Finding, "Level" | "Found" | "Advice"> & { readonly what: string };
 
 function linkCheck({ name, up, running }: WireLink): Check {
   const what = "link";

@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import { addressPart, contains, familyOf } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import type { RoutedSubnet } from "./overlap-findings.ts";
@@ -26,7 +26,7 @@ export function wayInFindings(
     const ip = `ip -${familyOf(subnet)}`;
     const way = link === undefined ? `has no route to ${address}` : `sends packets for ${address} to ${link}`;
     return {
-      Check: `way into ${network.name}`,
+      ...checkOf("network-route", network.name),
       Level: "problem",
       Found: `the host ${way}, so published ports and connections of the sandboxes fail`,
       Advice: `if the route is gone: ${ip} route add ${subnet} dev ${bridge}; if a VPN's rule comes first: ${ip} rule add to ${subnet} lookup main priority 100`,
@@ -56,7 +56,7 @@ export function arpFindings(
     if (Math.max(...links.map(levelOf)) !== answersNoArp) return [];
     const settings = links.filter((link) => levelOf(link) === answersNoArp).map((link) => `${keyOf(link)}=0`);
     return {
-      Check: `way out of ${name}`,
+      ...checkOf("gateway-arp", name),
       Level: "problem",
       Found: `the host answers no ARP request on ${bridge}, so the containers there lose their gateway and their published ports`,
       Advice: `sysctl -w ${settings.join(" ")}, and set arp_ignore only on the links that need it`,

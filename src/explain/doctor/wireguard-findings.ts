@@ -1,10 +1,10 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import type { PeerStatus } from "../../cluster/index.ts";
 import type { Prefix } from "../../core/index.ts";
 import { wireguardLink } from "../../kernel/index.ts";
 import { formatSocketAddress } from "../../ports/index.ts";
 
-const Check = "cluster: WireGuard";
+const check = checkOf("cluster-wireguard");
 
 /** What to do about a firewall that drops packets after WireGuard has decrypted them. */
 export const openLinkAdvice = `let the firewalls of both nodes accept all that comes from the link ${wireguardLink}, for example by ufw allow in on ${wireguardLink}`;
@@ -18,7 +18,7 @@ export function wireguardFindings(peers: readonly PeerStatus[], isManager = fals
   const isAlone = peers.length > 0 && peers.every(({ isUp, heardFrom }) => !isUp && heardFrom === undefined);
   const Found = `this node reaches ${[`${reached.length - relayed.length} directly`, ...relayed].join(", ")}`;
   return [
-    ...(reached.length === 0 ? [] : [{ Check, Level: "ok", Found, Advice: "" } as const]),
+    ...(reached.length === 0 ? [] : [{ ...check, Level: "ok", Found, Advice: "" } as const]),
     ...(isManager ? reached.flatMap(relayedManager) : []),
     ...peers.filter(({ isUp }) => !isUp).map(unreached),
     ...(isAlone && !isManager ? [maybeRemoved] : []),
@@ -27,7 +27,7 @@ export function wireguardFindings(peers: readonly PeerStatus[], isManager = fals
 
 /** The others refuse a removed node's key. So no manager behind a NAT can tell it of its removal. */
 const maybeRemoved: Finding = {
-  Check,
+  ...check,
   Level: "note",
   Found: "no other node answers, so this one may have been removed",
   Advice: "if weft node ls on a manager lacks it, run weft cluster leave --force here",
@@ -36,7 +36,7 @@ const maybeRemoved: Finding = {
 /** Returns the finding for a subnet of the host that overlaps the cluster's subnet for WireGuard. */
 export function hiddenSubnetFinding(subnet: Prefix): Finding {
   return {
-    Check,
+    ...check,
     Level: "problem",
     Found: `this host's subnet ${subnet} overlaps that of WireGuard, and weft drops packets with such addresses outside the tunnel`,
     Advice: "give that LAN or VPN another subnet",
@@ -47,7 +47,7 @@ function relayedManager({ node, relay }: PeerStatus): readonly Finding[] {
   if (node.role !== "manager" || relay?.role !== "manager") return [];
   return [
     {
-      Check,
+      ...check,
       Level: "warning",
       Found: `this manager reaches the manager ${node.hostname} only by ${relay.hostname}, so the quorum may end with ${relay.hostname}`,
       Advice:
@@ -60,14 +60,14 @@ function unreached({ node, heardFrom, endpoints }: PeerStatus): Finding {
   const { hostname } = node;
   if (heardFrom !== undefined)
     return {
-      Check,
+      ...check,
       Level: "warning",
       Found: `the kernel of ${hostname} answers, but its daemon's probes do not arrive`,
       Advice: `see whether weft runs there, and ${openLinkAdvice}`,
     };
   const tried = endpoints.map(({ address, port }) => formatSocketAddress(address, port)).join(" or ");
   return {
-    Check,
+    ...check,
     Level: "warning",
     Found: `nothing arrives from ${hostname}${tried && ` at ${tried}`}, neither directly nor by a relay`,
     Advice: `see whether ${hostname} runs. One of both nodes, or a relay, has to accept WireGuard's UDP port from the other ones: open it in the firewalls, or forward it in the router`,

@@ -1,4 +1,4 @@
-import type { Finding } from "../../api/index.ts";
+import { checkOf, type Finding } from "../../api/index.ts";
 import { etcdPort, type NodeRecords } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import { openLinkAdvice } from "../doctor/wireguard-findings.ts";
@@ -61,29 +61,23 @@ export function lossText(names: Names, { from, to, channel, isDirected }: Loss):
 const open = "open it in the firewalls on both nodes and between them";
 
 /** What a loss does, and what to do about it. */
-const lossAdvice: Readonly<Record<Channel, string>> = {
-  tunnel: `containers on these nodes do not reach each other: ${open}; a trace between two of their containers names the rule`,
+const lossAdvice = (fix: string): Readonly<Record<Channel, string>> => ({
+  tunnel: `containers on these nodes do not reach each other: ${fix}; a trace between two of their containers names the rule`,
   "tunnel TCP":
     "some virtual network cards, such as VMware's, write wrong checksums there: try ethtool -K LINK tx-checksum-ip-generic off on both nodes",
-  ESP: `encrypted networks do not work between these nodes: ${open}; a trace between two of their containers names the rule`,
-  "gossip UDP": `the nodes hear late of each other's containers: ${open}`,
-  "gossip TCP": `the nodes may not hear of each other's containers: ${open}`,
-  etcd: `the managers cannot agree on changes: ${open}`,
-  manager: `the node gets no tasks and no networks from this manager: ${open}`,
-};
-
-/** The check whose findings are losses. */
-export const lossCheck = "cluster: probes";
+  ESP: `encrypted networks do not work between these nodes: ${fix}; a trace between two of their containers names the rule`,
+  "gossip UDP": `the nodes hear late of each other's containers: ${fix}`,
+  "gossip TCP": `the nodes may not hear of each other's containers: ${fix}`,
+  etcd: `the managers cannot agree on changes: ${fix}`,
+  manager: `the node gets no tasks and no networks from this manager: ${fix}`,
+});
 
 /** Returns losses as problems. */
 export function lossFindings(names: Names, losses: readonly Loss[]): readonly Finding[] {
   return losses.map((loss) => ({
-    Check: lossCheck,
+    ...checkOf("cluster-probes", loss.channel),
     Level: "problem",
     Found: lossText(names, loss),
-    Advice:
-      names.fabric?.wireguardSubnet === undefined
-        ? lossAdvice[loss.channel]
-        : lossAdvice[loss.channel].replace(open, openLinkAdvice),
+    Advice: lossAdvice(names.fabric?.wireguardSubnet === undefined ? open : openLinkAdvice)[loss.channel],
   }));
 }

@@ -5,6 +5,7 @@ import { compact } from "../../core/index.ts";
 import { IdText } from "../../store/index.ts";
 import { lossText } from "./losses.ts";
 import type { NodeProber } from "./node-prober.ts";
+import { Channel } from "./records.ts";
 
 /** Asks a node to probe its peers now. It answers with one item for each. */
 const pingQuestion = question({
@@ -16,7 +17,7 @@ const pingQuestion = question({
     roundTripMs: z.number().optional(),
     mtu: z.int().optional(),
     way: Message.optional(),
-    lost: listOf(Message, 16),
+    lost: listOf(z.object({ Code: z.literal("packet-loss"), Channel, Message }), 16),
   }),
 });
 
@@ -37,7 +38,11 @@ export function answerPings(node: ClusterNode, prober: NodeProber): void {
       way: ways.get(peer),
       lost: losses
         .filter(({ from, to }) => (isOwn(from) && to === peer) || (isOwn(to) && from === peer))
-        .map((loss) => lossText(node.records, loss)),
+        .map((loss) => ({
+          Code: "packet-loss" as const,
+          Channel: loss.channel,
+          Message: lossText(node.records, loss),
+        })),
     }));
   });
 }
@@ -59,7 +64,10 @@ export async function pingNodes({
         const item = items.find(({ peer }) => peer === id);
         const isAway = records.goodbyes.has(id);
         if (id === node || (item === undefined && failure === undefined && !isAway)) return [];
-        const silence = failure === undefined ? `${To} does not answer` : `${From} was not asked: ${failure}`;
+        const silence: NodePing["Problems"][number] =
+          failure === undefined
+            ? { Code: "no-response", Message: `${To} does not answer` }
+            : { Code: "not-probed", Message: `${From} was not asked: ${failure}` };
         const Problems = item?.isUp && !isAway ? item.lost : [silence];
         return [
           compact({ From, To, RoundTripMs: item?.roundTripMs, MTU: item?.mtu, Way: item?.way, Problems }),

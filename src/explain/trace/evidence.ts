@@ -1,6 +1,7 @@
 // What the nodes tell about a probe. A node may be hostile, and so may a container that names its links and chains. So all has limits.
 
 import { z } from "zod";
+import { DriftItem } from "../../api/index.ts";
 import { listOf, Message } from "../../cluster/index.ts";
 import { AddressText, MacText } from "../../store/index.ts";
 
@@ -176,7 +177,7 @@ export const NodeReport = z.object({
   /** Where weft's proxy on this host leads the probes' port. */
   proxyTarget: z.object({ address: AddressText, port: Port }).optional(),
   /** What differs from weft's plan. Absent if the comparison has failed or has not ended in time. */
-  drift: listOf(Message, most.items).optional(),
+  drift: listOf(z.object({ identity: Message, drift: DriftItem.shape.Drift }), most.items).optional(),
 });
 export type NodeReport = z.infer<typeof NodeReport>;
 

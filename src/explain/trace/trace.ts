@@ -157,6 +157,7 @@ async function runRound(
   const seen = ids.map((id) => ({
     id,
     name: questions.hostnameOf(id),
+    needsManager: !parts.node.isManager && id !== questions.own,
     report: of(reports, id)?.items[0],
     failure: of(watching, id)?.failure ?? of(reports, id)?.failure,
   }));

@@ -35,6 +35,7 @@ export function parseImageName(text: string): ImageName {
     throw new WeftError(
       "INVALID_NAME",
       `invalid image name ${JSON.stringify(text)}: it should be like nginx:1.27 or example.org/team/app:2, in small letters`,
+      { details: { image: text } },
     );
   const registry = hasRegistry ? registryOf(first) : hub;
   const repository = [...(registry === hub && components.length === 1 ? ["library"] : []), ...components];

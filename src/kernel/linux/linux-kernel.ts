@@ -352,22 +352,15 @@ function makeNetns(session: Session, { netns, from, identity, userNamespace = fa
   }
   sys.close(openNetns(from)); // throws if the path does not exist
   if (!isNetns(from))
-    throw new KernelError({
-      errno: EINVAL,
-      call: "mount",
-      object: `${from}, which is not a network namespace`,
-    });
+    throw new KernelError({ errno: EINVAL, call: "mount", object: from, reason: "not a network namespace" });
   if (netnsIdentity(from) === netnsIdentityOfFd(session.netnsFd(hostNetns)))
-    throw new KernelError({
-      errno: EINVAL,
-      call: "mount",
-      object: `${from}, which is the host's own namespace`,
-    });
+    throw new KernelError({ errno: EINVAL, call: "mount", object: from, reason: "the host's own namespace" });
   if (identity !== undefined && lastingNetnsIdentity(from) !== identity)
     throw new KernelError({
       errno: ENOENT,
       call: "mount",
-      object: `${from}, which is not the same namespace as before`,
+      object: from,
+      reason: "not the same namespace as before",
     });
   sys.close(sys.open(netns, sys.O_RDONLY | sys.O_CREAT | sys.O_EXCL, 0o400));
   try {

@@ -1,4 +1,4 @@
-import { type Flow, type FlowReport, outdatedDenial } from "../../api/index.ts";
+import type { Flow, FlowReport } from "../../api/index.ts";
 import type {
   Connection,
   Controller,
@@ -171,7 +171,9 @@ function keyOf({
 
 /** The policies may have changed since a refusal. */
 function outdated({ verdict }: Judgement): Partial<Flow> {
-  return verdict === "denied" ? {} : { Policies: [], Reason: outdatedDenial };
+  return verdict === "denied"
+    ? {}
+    : { Policies: [], Outdated: true, Reason: "it was denied then, and is allowed now" };
 }
 
 function isLocal(end: JudgedEnd): boolean {

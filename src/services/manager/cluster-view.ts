@@ -3,6 +3,7 @@ import {
   type NodeRecord,
   type NodeStatus,
   networkTable,
+  nodeStatus,
   settingsKey,
 } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
@@ -37,7 +38,7 @@ export function heartbeatTimeoutIn(reader: StoreReader): number {
   return fabricTable.get(reader, settingsKey)?.times.heartbeatTimeout ?? 0;
 }
 
-const removed: NodeStatus = { state: "down", reason: "it was removed" };
+const removed: NodeStatus = nodeStatus("removed");
 
 /** What the slots of one decision share: the time, the nodes with their load, and the templates. */
 export class ClusterView {

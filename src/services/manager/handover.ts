@@ -104,7 +104,8 @@ function judge(slot: ServiceSlot, old: TaskRecord): Verdict {
   const { cluster, service } = slot;
   const node = cluster.node(old.node);
   if (node === undefined) return { kind: "clear" }; // by removing the node, the operator vouches that it is off
-  const { state, reason, isUnreachable } = cluster.statusOf(node.id);
+  const { state, reason, code } = cluster.statusOf(node.id);
+  const isUnreachable = code === "host-unreachable";
   if (!isExclusive(slot, old))
     return { kind: state === "ready" && !isIgnored(old, cluster) ? "stopping" : "clear" };
 

@@ -1,3 +1,4 @@
+import type { PortProblem } from "../../api/index.ts";
 import type { VirtualService } from "../../balancer/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
@@ -43,7 +44,7 @@ export interface ServiceStatus extends ServiceRecord {
   /** Why tasks are missing. */
   readonly problems: readonly string[];
   /** Why published ports are closed on some nodes, or in some tasks. */
-  readonly closedPorts: readonly string[];
+  readonly closedPorts: readonly PortProblem[];
 }
 
 /** What the status of each service needs to know of the nodes. */
@@ -52,7 +53,7 @@ interface NodesView {
   readonly notDown: readonly NodeRecord[];
   readonly ready: ReadonlySet<Id>;
   /** The ports of the routing mesh that nodes could not open. `virtual` is the id of a VirtualService. */
-  readonly closedPorts: readonly { readonly virtual: Id; readonly text: string }[];
+  readonly closedPorts: readonly (PortProblem & { readonly virtual: Id })[];
 }
 
 /** Returns how services are. `index` has to match `reader`. `now` is in ms since 1970. */
@@ -84,7 +85,8 @@ function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): Nodes
       .filter(({ Lacks }) => Lacks === undefined)
       .map(({ Service, Message }) => ({
         virtual: Service,
-        text: `a port is not fully open on node ${hostname}: ${Message}`,
+        Code: "port-unavailable" as const,
+        Message: `a port is not fully open on node ${hostname}: ${Message}`,
       })),
   );
   const isLackedByAll = ({ Service, Lacks }: ClosedPort) =>
@@ -92,7 +94,8 @@ function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): Nodes
     reports.every(({ ports }) => ports.some((one) => one.Service === Service && one.Lacks === Lacks));
   const nowhere = (reports[0]?.ports ?? []).filter(isLackedByAll).map(({ Service, Lacks }) => ({
     virtual: Service,
-    text: `a port is open nowhere, because no node has an address that matches ${Lacks}`,
+    Code: "no-matching-address" as const,
+    Message: `a port is open nowhere, because no node has an address that matches ${Lacks}`,
   }));
   return [...closed, ...nowhere];
 }
@@ -113,7 +116,7 @@ function statusOfService(
   const fitsNowhere = spec.Mode === "global" && !nodes.all.some((node) => mayRunOn(service, node));
   const ports = nodes.closedPorts
     .filter(({ virtual }) => virtuals.some(({ id }) => id === virtual))
-    .map(({ text }) => text);
+    .map(({ Code, Message }) => [Message, { Code, Message }] as const);
   // The start time is from another manager's clock, which may be ahead.
   const isMonitored = ({ status }: TaskRecord) =>
     Math.abs(now - (status.runningSince ?? 0)) < spec.Update.Monitor * 1000;
@@ -152,7 +155,7 @@ function statusOfService(
       fitsNowhere && isAtRest
         ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
         : problems,
-    closedPorts: [...new Set([...ports, ...deafTasks(spec.Name, running)])],
+    closedPorts: [...new Map(ports).values(), ...deafTasks(spec.Name, running)],
   };
 }
 
@@ -226,12 +229,13 @@ function culpritOf(
 }
 
 /** Says why clients do not reach tasks that run. Tasks with the same reason share a line. */
-function deafTasks(service: string, running: readonly TaskRecord[]): readonly string[] {
-  const reasons = new Map<string, { readonly name: string; readonly count: number }>();
+function deafTasks(service: string, running: readonly TaskRecord[]): readonly PortProblem[] {
+  const reasons = new Map<string, Pick<TaskRecord, "name" | "status"> & { readonly count: number }>();
   for (const { name, status } of running.filter((task) => task.status.message !== "").sort(byAge))
-    reasons.set(status.message, { name, count: (reasons.get(status.message)?.count ?? 0) + 1 });
-  return Array.from(reasons, ([message, { name, count }]) => {
+    reasons.set(status.message, { name, status, count: (reasons.get(status.message)?.count ?? 0) + 1 });
+  return Array.from(reasons, ([message, { name, status, count }]) => {
     const which = count === 1 ? `task ${name}` : `${count} tasks of ${service}`;
-    return `a published port does not reach ${which}: ${message}`;
+    const Code = status.listeners?.closed[0]?.endsWith("/udp") ? "no-udp-listener" : "no-tcp-listener";
+    return { Code, Message: `a published port does not reach ${which}: ${message}` };
   });
 }

@@ -103,7 +103,7 @@ function NodePairs({ fabric }: TablesProps) {
         Way,
         Problems.length > 0 && (
           <span key="problems">
-            <Icon name="problem" /> {Problems.join("; ")}
+            <Icon name="problem" /> {Problems.map(({ Message }) => Message).join("; ")}
           </span>
         ),
       ]}

@@ -1,5 +1,4 @@
 import type { Flow, FlowEnd } from "../../api/index.ts";
-import { outdatedDenial } from "../../api/status/index.ts";
 import type { Clock } from "../../core/index.ts";
 
 /** The last report of a flow, with the figures of all its reports. */
@@ -41,7 +40,7 @@ export class FlowTable {
    * Returns false if the table has no room.
    */
   add(flow: Flow, figures: "news" | "total"): boolean {
-    if (flow.Reason === outdatedDenial) return true;
+    if (flow.Outdated) return true;
     const now = this.#clock.monotonic();
     // Strangers choose their addresses, so they count as one client.
     const client = flow.From.Kind === "outside" ? "outside" : keyOf(flow.From);

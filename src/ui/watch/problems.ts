@@ -1,5 +1,5 @@
 import type { Finding, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
-import { nodeFinding, serviceFindings } from "../../api/status/index.ts";
+import { checkOf, nodeFinding, serviceFindings } from "../../api/status/index.ts";
 import { groupBy } from "../../core/index.ts";
 import { itemId, type Problem } from "../fabric.ts";
 import { nodeName } from "./items.ts";
@@ -46,18 +46,17 @@ export function problemsOf(
 }
 
 /** Without a quorum, the remedies of the other problems do not work. Only the daemon's own word counts for that. */
-function urgencyOf({ Level, Check, about }: Problem, host: string): number {
+function urgencyOf({ Level, Code, about }: Problem, host: string): number {
   return Level === "problem"
-    ? 1 + Number(Check === "cluster: managers" && about.includes(itemId("node", host)))
+    ? 1 + Number(Code === "cluster-quorum" && about.includes(itemId("node", host)))
     : 0;
 }
 
 function sickContainers({ Node, Items, Failure }: NodeList<SandboxSummary>): readonly Problem[] {
   return Items.filter(
-    ({ State, Status }) =>
-      Failure === undefined && (State === "restarting" || Status.includes("(unhealthy)")),
+    ({ State, Health }) => Failure === undefined && (State === "restarting" || Health === "unhealthy"),
   ).map(({ Name, State }) => ({
-    Check: `container ${Name}`,
+    ...checkOf("container", Name),
     Level: "problem",
     Found: State === "restarting" ? "it has ended, and waits for its restart" : "its health check fails",
     Advice: `on ${Node}, see its output by weft logs, and its state by weft inspect`,
@@ -74,9 +73,9 @@ function lossesIn(
   const unready = new Set(ofNodes.flatMap(({ about }) => about));
   const reached = new Set(pings.filter(({ RoundTripMs }) => RoundTripMs !== undefined).map(({ To }) => To));
   const textsOf = ({ From, To, RoundTripMs, Problems }: NodePing): readonly string[] => {
-    if (Problems[0]?.startsWith(`${From} was not asked`)) return [];
-    if (!unready.has(itemId("node", To)) || Problems.some((text) => text.endsWith(" is lost")))
-      return Problems;
+    if (Problems[0]?.Code === "not-probed") return [];
+    if (!unready.has(itemId("node", To)) || Problems.some(({ Code }) => Code === "packet-loss"))
+      return Problems.map(({ Message }) => Message);
     // A node that answers nobody is one problem, and not one for each pair. But a manager also calls a node down that only it cannot reach.
     return RoundTripMs === undefined && reached.has(To)
       ? [`${To} does not answer ${From}, although it answers other nodes`]
@@ -88,11 +87,15 @@ function lossesIn(
   );
   return Array.from(pairs, ([names, both]): Problem => {
     const texts = [...new Set(both.flatMap(textsOf))];
+    const channels = both.flatMap(({ Problems }) => Problems.map(({ Channel }) => Channel));
+    const known = findings.find(
+      ({ Code, Subject }) => Code === "cluster-probes" && channels.includes(Subject),
+    );
     return {
-      Check: `connection of ${names}`,
+      ...checkOf("node-connection", names),
       Level: "problem",
       Found: texts.join("\n"),
-      Advice: findings.find(({ Found }) => texts.includes(Found))?.Advice ?? cutAdvice,
+      Advice: known?.Advice ?? cutAdvice,
       about: [both[0].From, both[0].To].sort().map((name) => itemId("node", name)),
       isLoss: true,
     };
@@ -107,13 +110,17 @@ function isWrong({ Level }: Finding): boolean {
 }
 
 /** The check `cluster` only names the nodes that do not answer. */
-function isKnownSooner({ Check, Found }: Finding): boolean {
-  if (Check.startsWith("cluster: node ")) return Found.includes("gets no tasks");
-  return Check === "cluster" || Check === "cluster: probes" || Check.startsWith("service ");
+function isKnownSooner({ Code }: Finding): boolean {
+  const codes: Finding["Code"][] = [
+    "cluster-node-state",
+    "cluster-reachability",
+    "cluster-probes",
+    "service",
+  ];
+  return codes.includes(Code);
 }
 
 /** A node may lie. So what it says marks only itself and its own containers. */
-function subjectOf({ Check }: Finding, node: string): string {
-  const [, container] = /^container (\S+)$/.exec(Check) ?? [];
-  return container === undefined ? itemId("node", node) : itemId("container", container, node);
+function subjectOf({ Code, Subject }: Finding, node: string): string {
+  return Code === "container" ? itemId("container", Subject, node) : itemId("node", node);
 }

@@ -23,7 +23,14 @@ interface Scene {
   readonly manager?: Partial<AllOperations>;
 }
 
-const ok: Finding = { Check: "cgroups", Level: "ok", Found: "writable", Advice: "" };
+const ok: Finding = {
+  Code: "cgroups",
+  Subject: "",
+  Check: "cgroups",
+  Level: "ok",
+  Found: "writable",
+  Advice: "",
+};
 
 /** Runs `weft node add east OPTIONS`. A package has the version 2.0.0. */
 async function add(t: TestContext, options: string, scene: Scene = {}) {
@@ -125,7 +132,14 @@ for (const [options, found, isCopied, isInstalled] of [
     assert.equal(stderr.includes("keeping its weft"), !isInstalled);
   });
 
-const problem: Finding = { Check: "cgroups", Level: "problem", Found: "read-only", Advice: "mount them" };
+const problem: Finding = {
+  Code: "cgroups",
+  Subject: "",
+  Check: "cgroups",
+  Level: "problem",
+  Found: "read-only",
+  Advice: "mount them",
+};
 
 for (const [options, scene, message] of [
   ["--wireguard", {}, /--wireguard needs --init/],
@@ -188,7 +202,13 @@ test("in a cluster with WireGuard, a host needs it, and only a manager names the
     WireguardSubnet: "198.19.0.0/16",
   });
   const manager = { nodes: async () => [{ ...sampleNode, Wireguard }], inspect };
-  const finding = { ...ok, Check: "kernel: WireGuard", Level: "note" } as const;
+  const finding = {
+    ...ok,
+    Code: "kernel-feature",
+    Subject: "WireGuard",
+    Check: "kernel: WireGuard",
+    Level: "note",
+  } as const;
   for (const [options, scene, isInstalled] of [
     [deb, { finding, manager }, false],
     [`${deb} --init --wireguard`, { finding }, false],

@@ -50,7 +50,17 @@ function fakeShell({ programs = [], failing = "nothing", doctor = findings({}) }
 }
 
 function findings(changes: Partial<Record<keyof Finding, string>>): string {
-  return JSON.stringify([{ Check: "kernel: WireGuard", Level: "ok", Found: "yes", Advice: "", ...changes }]);
+  return JSON.stringify([
+    {
+      Code: "kernel-feature",
+      Subject: "WireGuard",
+      Check: "kernel: WireGuard",
+      Level: "ok",
+      Found: "yes",
+      Advice: "",
+      ...changes,
+    },
+  ]);
 }
 
 /** Installs a package of 1000 bytes on a new host of a cluster with WireGuard. Returns the command lines. */

@@ -97,7 +97,11 @@ test("a node that was down in the backup stays down, and one that is not heard k
   await off.stop("shutdown");
   cluster.block(blocked);
   await cluster.during(manager.node.restore(await fileOf(manager.node.manager.store), {}));
-  assert.deepEqual(manager.node.manager.statusOf(offId), { state: "down", reason: "its host has shut down" });
+  assert.deepEqual(manager.node.manager.statusOf(offId), {
+    state: "down",
+    code: "shutdown",
+    reason: "its host has shut down",
+  });
   await cluster.time.run(20_000);
   assert.match(manager.node.manager.statusOf(blockedId).reason, /restored the cluster/);
 });

@@ -25,7 +25,11 @@ async function storeWith(Hindrance: string, Reason = "", silence = ""): Promise<
     if (Reason !== "")
       goodbyeTable.put(transaction, node, Goodbye.parse({ Run: heartbeat.Run, Reason, Endpoints: [] }));
     if (silence !== "")
-      silenceTable.put(transaction, node, { state: NodeState.parse(silence), reason: "silent" });
+      silenceTable.put(transaction, node, {
+        state: NodeState.parse(silence),
+        code: "no-heartbeat",
+        reason: "silent",
+      });
   });
   return store;
 }

@@ -30,7 +30,8 @@ function entries(scene: ServiceScene, number: number): readonly string[] {
 function warnings(scene: ServiceScene): readonly string[] {
   return Services.of(scene.manager)
     .status()
-    .flatMap(({ closedPorts }) => closedPorts);
+    .flatMap(({ closedPorts }) => closedPorts)
+    .map(({ Message }) => Message);
 }
 
 function giveAddress(scene: ServiceScene, number: number, link: string, address: string): void {

@@ -245,3 +245,12 @@ test("the program weft-cni names the versions that weft supports", async () => {
   for (const cniVersion of supportedVersions)
     assert.equal((await cni("STATUS", { config: { cniVersion } })).status, 0);
 });
+
+test("CHECK fails only for drift of its own endpoint", async () => {
+  const { answer: prevResult } = await cni("ADD");
+  for (const id of [endpoint.EndpointID, "other"]) {
+    const drift = async () => [{ Drift: "missing" as const, Object: "link", UsedBy: [], EndpointIDs: [id] }];
+    const { status } = await cni("CHECK", { service: { ...there(sandbox), drift }, config: { prevResult } });
+    assert.equal(status === 0, id === "other");
+  }
+});

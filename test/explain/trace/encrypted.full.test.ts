@@ -37,7 +37,10 @@ labTest("a trace and the nodes' probes follow ESP", async (scene) => {
     if (!pattern.test(words)) wrong.push(words);
   };
   const lostPorts = async () =>
-    (await one.client.pingNodes()).flatMap(({ Problems }) => Problems).filter((text) => text.includes("ESP"));
+    (await one.client.pingNodes())
+      .flatMap(({ Problems }) => Problems)
+      .filter(({ Channel }) => Channel === "ESP")
+      .map(({ Message }) => Message);
 
   await untilReachable();
   await expect(/node1 tunnel, node2 tunnel, .* node2 tunnel, node1 tunnel/, {

@@ -94,3 +94,18 @@ test("a proxy's server is traced from the node that has named it, whatever that 
   const liar = { id: idOf(2), name: source.name, report };
   assert.equal(proxyReached({ ...evidence, nodes: [{ ...source, id: idOf(1) }, liar] })?.node.id, idOf(2));
 });
+
+test("lists drift on node3 when the advice is to repair node30", () => {
+  const evidence = recordingOf("a lost VIP");
+  const [blamed, other] = evidence.nodes;
+  assert.ok(blamed && other?.report);
+  other.report.drift = [{ identity: "link host weft7", drift: "missing" }];
+  const nodes = [
+    { ...blamed, name: "node30" },
+    { ...other, name: "node3" },
+  ];
+  const { Advice, AlsoFound } = judge({ ...evidence, nodes }, false);
+  assert.match(Advice, /node30/);
+  assert.equal(AlsoFound.length, 1);
+  assert.match(AlsoFound.join(), /node3\b.*link host weft7/);
+});

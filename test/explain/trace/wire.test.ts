@@ -56,12 +56,12 @@ for (const [at, [sender, receiver, expected]] of changes.entries())
 
 test("the verdict says why the other node was not seen", () => {
   const evidence = recordingOf("the underlay drops the tunnel");
-  for (const [failure, advice] of [
-    ["it is down", /^`weft status` says how node2 is/],
-    ["only a manager can ask it", /^Run the same trace on a manager/],
+  for (const [failure, needsManager, advice] of [
+    ["it is down", false, /^`weft status` says how node2 is/],
+    ["only a manager can ask it", true, /^Run the same trace on a manager/],
   ] as const) {
     const nodes = evidence.nodes.map((node, at) =>
-      at === 0 ? node : { ...node, report: undefined, failure },
+      at === 0 ? node : { ...node, report: undefined, failure, needsManager },
     );
     const { Verdict, Advice, AlsoFound } = judge({ ...evidence, nodes }, false);
     assert.ok(Verdict.endsWith(`to node2, and what became of it there was not seen: ${failure}.`), Verdict);

@@ -109,7 +109,11 @@ async function happen(world: ServiceWorld, event: Event): Promise<unknown> {
     case "down":
       return world.silent.add(node.id);
     case "disconnected":
-      return world.statuses.set(node.id, { state: "disconnected", reason: "no manager hears it" });
+      return world.statuses.set(node.id, {
+        state: "disconnected",
+        code: "no-heartbeat",
+        reason: "no manager hears it",
+      });
     case "ready":
       return [world.silent.delete(node.id), world.statuses.delete(node.id)];
     case "crash":
@@ -349,7 +353,7 @@ test("waiting tasks go on after a commit that has failed, although it was writte
   const world = new ServiceWorld("lost answer", { slots: 1, looksAtNodes: 1, retries: 1 });
   const node = await world.addNode({ machine });
   await world.put({ Replicas: 3, Constraints: ["node.labels.zone==a"] });
-  world.statuses.set(node.id, { state: "disconnected", reason: "cut" });
+  world.statuses.set(node.id, { state: "disconnected", code: "no-heartbeat", reason: "cut" });
   await world.run(1000);
   await world.changeNode(node, { labels: { zone: "a" } });
   const transact = world.store.transact.bind(world.store);

@@ -31,10 +31,10 @@ const moves: Readonly<Record<string, (world: ServiceWorld) => Promise<unknown>>>
   },
 };
 const liveHosts: Readonly<Record<string, NodeStatus>> = {
-  "is slow": { state: "ready", reason: "" },
-  "was stopped": { state: "away", reason: "stopped" },
-  "is disconnected": { state: "disconnected", reason: "cut" },
-  "has crashed": { state: "down", reason: "crashed" },
+  "is slow": { state: "ready", code: "ready", reason: "" },
+  "was stopped": { state: "away", code: "daemon-stopped", reason: "stopped" },
+  "is disconnected": { state: "disconnected", code: "no-heartbeat", reason: "cut" },
+  "has crashed": { state: "down", code: "daemon-crashed", reason: "crashed" },
 };
 
 for (const [move, act] of Object.entries(moves))

@@ -208,7 +208,7 @@ test("a successor leaves a node that loses a label, and the task before it goes 
   const [first, second] = [await world.addNode({ labels }), await world.addNode({ labels })];
   await world.put({ Constraints: ["node.labels.trusted==yes"], Update: { Order: "start-first" } });
   await world.run(2000);
-  world.statuses.set(second.id, { state: "ready", reason: "" }); // it does not start its task yet
+  world.statuses.set(second.id, { state: "ready", code: "ready", reason: "" }); // it does not start its task yet
   await world.put({ ForceUpdate: 1 });
   await world.run(1000);
   const wantedOnSecond = () =>

@@ -12,7 +12,9 @@ test("a service shows a node's closed port, but not while that node is down", as
     { Service: id, Message: "another's" },
   ];
   await world.services.report(id, { Tasks: [], ClosedPorts });
-  assert.deepEqual(status().closedPorts, ["a port is not fully open on node host2: taken"]);
+  assert.deepEqual(status().closedPorts, [
+    { Code: "port-unavailable", Message: "a port is not fully open on node host2: taken" },
+  ]);
   world.silent.add(id);
   await world.run(500);
   assert.deepEqual(status().closedPorts, []);

@@ -123,7 +123,7 @@ export class ServiceWorld {
       await this.store.transact((transaction) => {
         for (const { id } of this.nodes) {
           const silence: NodeStatus | undefined = this.silent.has(id)
-            ? { state: "down", reason: "its host does not answer", isUnreachable: true }
+            ? { state: "down", code: "host-unreachable", reason: "its host does not answer" }
             : this.statuses.get(id);
           if (silence === undefined) silenceTable.delete(transaction, id);
           else if (!deepEqual(silence, silenceTable.get(transaction, id)))

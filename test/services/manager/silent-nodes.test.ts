@@ -66,7 +66,7 @@ test("a report brings no orphan back while its node is down, and a node cannot c
 
 test("an update does not wait for a node that cannot stop its task", async () => {
   const { world, first, node } = await oneTask(false);
-  world.statuses.set(node.id, { state: "disconnected", reason: "cut" });
+  world.statuses.set(node.id, { state: "disconnected", code: "no-heartbeat", reason: "cut" });
   await world.put({ ForceUpdate: 1 });
   await world.run(10_000);
   const [service] = world.services.status(world.services.all());
@@ -76,7 +76,7 @@ test("an update does not wait for a node that cannot stop its task", async () =>
 
 test("a task that a ready node does not take goes elsewhere after 30 s, with the reason", async () => {
   const { world, first, node } = await oneTask(false);
-  world.statuses.set(first.id, { state: "ready", reason: "" }); // it does nothing
+  world.statuses.set(first.id, { state: "ready", code: "ready", reason: "" }); // it does nothing
   await world.put({ Replicas: 2 });
   await world.run(29_000);
   assert.equal(world.running.length, 1);
@@ -101,7 +101,7 @@ test("a node has three heartbeat timeouts to take a task, if that is more than 3
       fabricTable.put(transaction, settingsKey, { dataPort: 1, gossipPort: 2, keyring, cas: keyring, times });
     });
   await setTimeoutTo(100_000);
-  world.statuses.set(first.id, { state: "ready", reason: "" }); // it does nothing
+  world.statuses.set(first.id, { state: "ready", code: "ready", reason: "" }); // it does nothing
   await world.put({ Replicas: 2 });
   await world.run(1000);
   await setTimeoutTo(20_000);
@@ -115,7 +115,7 @@ test("a ready node that does not stop a task loses its backend at once, and hold
   const { world, node, task } = await oneTask(false);
   const counts = () =>
     [...world.store.range(backendTable.folder)].find(({ key }) => key.endsWith(node.id))?.value;
-  world.statuses.set(node.id, { state: "ready", reason: "" }); // it does nothing
+  world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // it does nothing
   await world.put({ Constraints: ["node.hostname!=host2"] });
   await world.run(39_000);
   assert.deepEqual([counts(), world.running.length], [{ serving: 0, stopping: 1 }, 1]);
@@ -128,7 +128,7 @@ for (const State of ["preparing", "starting"] as const)
   test(`a task that stays ${State} pauses the update with the reason, and leaves the old task running`, async () => {
     const { world, first, node } = await oneTask(false);
     await world.changeNode(first, { availability: "pause" });
-    world.statuses.set(node.id, { state: "ready", reason: "" }); // it does only what this test reports
+    world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // it does only what this test reports
     const Health = { Args: ["true"], StartPeriod: 180, Interval: 30, Timeout: 30, Retries: 2 };
     await world.put({ Health, Update: { Order: "start-first" } });
     await world.run(1000);
@@ -159,15 +159,15 @@ test("the time for a start counts only while the node is ready, and allows for a
   ] as const) {
     const world = new ServiceWorld();
     const node = await world.addNode();
-    world.statuses.set(node.id, { state: "ready", reason: "" }); // it does only what this test reports
+    world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // it does only what this test reports
     await world.put(fields);
     await world.run(1000);
     const [{ id: Task } = assert.fail()] = world.services.tasks();
     await world.services.report(node.id, { Tasks: [{ Task, State: "starting", Message: "" }] });
-    if (away) world.statuses.set(node.id, { state: "disconnected", reason: "cut" });
+    if (away) world.statuses.set(node.id, { state: "disconnected", code: "no-heartbeat", reason: "cut" });
     await world.run(1000);
     world.now += waitMs;
-    world.statuses.set(node.id, { state: "ready", reason: "" });
+    world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" });
     await world.run(1000);
     assert.equal(world.services.tasks().find(({ id }) => id === Task)?.status.state, expected);
   }

@@ -40,7 +40,9 @@ for (const [Update, state, programs] of [
 test("a service that nobody has reached before runs with a warning, and can be updated", async () => {
   const world = await serving("deaf");
   assert.match(
-    statusOf(world).closedPorts.join(),
+    statusOf(world)
+      .closedPorts.map(({ Message }) => Message)
+      .join(),
     new RegExp(`^a published port does not reach 2 tasks of \\w+: ${why}$`),
   );
   await world.put(version("deaf2"));

@@ -283,7 +283,7 @@ for (const absence of ["paused", "away", "unready", "down"] as const)
       const versions = () =>
         world.running.filter(({ sandbox }) => sandbox.Command.Args[0] === `v${at}`).length;
       if (absence === "paused") await world.changeNode(node, { availability: "pause" });
-      else world.statuses.set(node.id, { state: absence, reason: "test" });
+      else world.statuses.set(node.id, { state: absence, code: "no-heartbeat", reason: "test" });
       await world.put({ Sandbox: { Command: { Args: [`v${at}`] } } });
       await world.run(25_000);
       assert.equal(versions(), 2);

@@ -23,7 +23,18 @@ const fabric: Fabric = {
     count: 1,
     bytesPerSecond: 1000,
   })),
-  problems: [{ Check: "cut", Level: "problem", Found: "", Advice: "", about: [from, to], isLoss: true }],
+  problems: [
+    {
+      Code: "node-connection",
+      Subject: "",
+      Check: "cut",
+      Level: "problem",
+      Found: "",
+      Advice: "",
+      about: [from, to],
+      isLoss: true,
+    },
+  ],
 };
 
 test("the map for Graphviz", () => {

@@ -93,6 +93,8 @@ test("an empty network has a frame, unless every host has it; outsiders have the
 
 test("a loss is a line between its nodes, and a line names only a few ports", () => {
   const problem = {
+    Code: "disk" as const,
+    Subject: "",
     Check: "",
     Level: "problem",
     Found: "gone",

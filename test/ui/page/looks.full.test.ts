@@ -139,7 +139,9 @@ test("a script as the name of anything stays a text", () => {
         Labels: { [script]: `\u202e${script}` },
       },
     ],
-    doctor: async () => [{ Check: script, Level: "problem", Found: script, Advice: script }],
+    doctor: async () => [
+      { Code: "disk", Subject: "", Check: script, Level: "problem", Found: script, Advice: script },
+    ],
     events: ({ signal }) =>
       openStream([{ ...sampleEvent(1), Actor: { Id: "", Name: script, Attributes: { script } } }], signal),
     flows: () =>

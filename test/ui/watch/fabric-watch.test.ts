@@ -177,7 +177,14 @@ test("a new problem is checked again soon, and then less often", () => {
     {
       Node: "node1",
       Items: [
-        { Check: "etcd", Level: ++runs < 3 ? "problem" : "ok", Found: `run ${runs}`, Advice: "" } as const,
+        {
+          Code: "cluster-quorum",
+          Subject: "",
+          Check: "etcd",
+          Level: ++runs < 3 ? "problem" : "ok",
+          Found: `run ${runs}`,
+          Advice: "",
+        } as const,
       ],
     },
   ];

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Flow, outdatedDenial } from "../../../src/api/index.ts";
+import type { Flow } from "../../../src/api/index.ts";
 import { FlowTable } from "../../../src/ui/watch/flow-table.ts";
 import { sampleFlow } from "../../api/fake-service.ts";
 
@@ -37,7 +37,7 @@ test("an allowed stranger hides no denied one, and a denial goes with its policy
   time.ms = 1;
   add(from("192.0.2.9"));
   assert.deepEqual(rows(), ["denied 1 0", "allowed 1 1000"]);
-  add({ ...from("192.0.2.8"), Verdict: "denied", Reason: outdatedDenial });
+  add({ ...from("192.0.2.8"), Verdict: "denied", Outdated: true });
   table.forgetBefore(1);
   assert.deepEqual(rows(), ["allowed 1 1000"]);
 });

@@ -1,18 +1,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Finding, NodePing } from "../../../src/api/index.ts";
+import { checkOf, type Finding, type NodePing } from "../../../src/api/index.ts";
 import { problemsOf } from "../../../src/ui/watch/problems.ts";
 import { sampleNode, sampleSummary } from "../../api/fake-service.ts";
 import { sampleCluster, withFaults } from "../sample-cluster.ts";
 
 const [sound, faulty] = [sampleCluster(), withFaults(sampleCluster())];
-const finding = (Check: string, Level: Finding["Level"] = "problem", Found = "bad"): Finding => ({
-  Check,
+const finding = (code: Finding["Code"], subject = "", Level: Finding["Level"] = "problem"): Finding => ({
+  ...checkOf(code, subject),
   Level,
-  Found,
+  Found: "bad",
   Advice: "mend it",
 });
-const silent = (from: number, to: number, ...Problems: string[]): NodePing => ({
+const silent = (from: number, to: number, ...Problems: NodePing["Problems"]): NodePing => ({
   From: `node${from}`,
   To: `node${to}`,
   Problems,
@@ -31,18 +31,25 @@ test("a silent node and a failing service have the doctor's reason and remedy, b
 for (const [what, pings, lost] of [
   [
     "a lost port",
-    [silent(2, 1, "4789/udp is lost"), silent(1, 2, "4789/udp is lost")],
+    [
+      silent(2, 1, { Code: "packet-loss", Message: "4789/udp is lost" }),
+      silent(1, 2, { Code: "packet-loss", Message: "4789/udp is lost" }),
+    ],
     ["node:node1,node:node2 4789/udp is lost"],
   ],
   [
     "a ready node that does not answer",
-    [silent(1, 2, "node2 does not answer")],
+    [silent(1, 2, { Code: "no-response", Message: "node2 does not answer" })],
     ["node:node1,node:node2 node2 does not answer"],
   ],
   ["one probe without an answer", [silent(1, 2), answered(3, 2)], []],
   [
     "a dead node",
-    [silent(1, 3, "node3 does not answer"), silent(2, 3), silent(3, 1, "node3 was not asked: it is down")],
+    [
+      silent(1, 3, { Code: "no-response", Message: "node3 does not answer" }),
+      silent(2, 3),
+      silent(3, 1, { Code: "not-probed", Message: "node3 was not asked: it is down" }),
+    ],
     [],
   ],
   [
@@ -52,7 +59,7 @@ for (const [what, pings, lost] of [
   ],
   [
     "a node that lacks the managers' port",
-    [silent(1, 3, "2377/tcp is lost")],
+    [silent(1, 3, { Code: "packet-loss", Message: "2377/tcp is lost" })],
     ["node:node1,node:node3 2377/tcp is lost"],
   ],
 ] as const)
@@ -69,30 +76,37 @@ test("a loss gets the doctor's advice as soon as there is one", () => {
   const adviceWith = (...Items: Finding[]) =>
     problemsOf(
       sound,
-      [silent(1, 2, "ESP is lost")],
+      [silent(1, 2, { Code: "packet-loss", Channel: "ESP", Message: "ESP is lost" })],
       [
-        { Node: "liar", Items: [finding("", "ok", "ESP is lost")] },
+        { Node: "liar", Items: [finding("cluster-probes", "ESP")] },
         { Node: "node1", Items },
       ],
     )
       .map(({ Advice }) => Advice)
       .join();
   assert.match(adviceWith(), /^see whether the two hosts/);
-  assert.equal(adviceWith(finding("cluster: probes", "problem", "ESP is lost")), "mend it");
+  assert.equal(adviceWith(finding("cluster-probes", "ESP")), "mend it");
 });
 
 test("a check marks its own node or container, once, and an old check does not outlive its cause", () => {
   const old = [
-    finding("service shop_db"),
-    finding("cluster"),
-    finding("cluster: probes"),
-    finding("cluster: node node3", "problem", "it is down and gets no tasks"),
+    finding("service", "shop_db"),
+    finding("cluster-reachability"),
+    finding("cluster-probes"),
+    finding("cluster-node-state", "node3"),
   ];
   const checks = [
-    { Node: "node1", Items: [finding("disk", "warning"), finding("kernel", "note"), ...old] },
+    {
+      Node: "node1",
+      Items: [finding("disk", "", "warning"), finding("kernel-feature", "ESP", "note"), ...old],
+    },
     {
       Node: "node2",
-      Items: [finding("disk", "warning"), finding("container web"), finding("cluster: node node1")],
+      Items: [
+        finding("disk", "", "warning"),
+        finding("container", "web"),
+        finding("cluster-node-warning", "node1"),
+      ],
     },
   ];
   assert.deepEqual(
@@ -109,12 +123,12 @@ test("a container that restarts or is unhealthy is a problem, and a lost quorum 
   const Items = [
     sampleSummary,
     { ...sampleSummary, Name: "loop", State: "restarting" as const },
-    { ...sampleSummary, Name: "sick", Status: "Up 1 second (unhealthy)" },
+    { ...sampleSummary, Name: "sick", Health: "unhealthy" as const },
   ];
   const problems = problemsOf(
     sound,
     [],
-    [{ Node: "node1", Items: [finding("cluster: managers")] }],
+    [{ Node: "node1", Items: [finding("cluster-quorum")] }],
     [
       { Node: "node2", Items },
       { Node: "node3", Items, Failure: "it is down" },
@@ -144,7 +158,7 @@ test("nodes of one name have their own problems", () => {
 
 test("another node's word about the quorum does not come first", () => {
   assert.equal(
-    problemsOf(faulty, [], [{ Node: "node2", Items: [finding("cluster: managers")] }]).at(-1)?.Check,
+    problemsOf(faulty, [], [{ Node: "node2", Items: [finding("cluster-quorum")] }]).at(-1)?.Check,
     "cluster: managers",
   );
 });

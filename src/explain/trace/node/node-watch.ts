@@ -211,10 +211,10 @@ function proxyTargetOf(parts: TraceParts, round: Round): NodeReport["proxyTarget
   return undefined;
 }
 
-async function driftOf({ controller, clock }: TraceParts): Promise<string[] | undefined> {
+async function driftOf({ controller, clock }: TraceParts): Promise<NodeReport["drift"]> {
   const compared = controller.drift().catch(() => undefined); // `weft drift` shows the error
   const drifts = await within(clock, driftMs, compared);
   return drifts
     ?.slice(0, most.items)
-    .map(({ identity, drift }) => `${identity} is ${drift}`.slice(-longestMessage));
+    .map(({ identity, drift }) => ({ identity: identity.slice(-longestMessage), drift }));
 }

@@ -12,6 +12,7 @@ import { allowedAddressesLabel } from "../../../policy/index.ts";
 import type { RuleMatch, Sighting } from "../evidence.ts";
 import { isOwnRule, ruleLine } from "./hops.ts";
 import {
+  capitalized,
   type Failure,
   holderOf,
   linkOf,
@@ -83,17 +84,17 @@ export function byFirewall(scene: Scene, place: SeenPlace, packet: Sighting, rul
   });
   if (rule.verdict === "queue")
     return failure(
-      `${where}, ${culprit} hands ${packetText(packet)} to a program, which does not pass it on.`,
+      `${capitalized(where)}, ${culprit} hands ${packetText(packet)} to a program, which does not pass it on.`,
       "Let that program accept it.",
     );
   if (packet.layer === "neighbour")
     return failure(
-      `${where}, ${culprit} drops ARP or neighbour discovery, so nobody finds a MAC address.`,
+      `${capitalized(where)}, ${culprit} drops ARP or neighbour discovery, so nobody finds a MAC address.`,
       "Let these packets pass.",
     );
   if (packet.layer === "inner")
     return failure(
-      `${where}, ${culprit} drops ${packetText(packet)}.`,
+      `${capitalized(where)}, ${culprit} drops ${packetText(packet)}.`,
       rule.handle === undefined
         ? "Add a rule that accepts this traffic."
         : "Remove the rule, or accept this traffic before it.",
@@ -134,7 +135,7 @@ function byOwnRule(scene: Scene, there: readonly Step[], step: Step, rule: RuleM
     return {
       cause: "tunnel-down",
       verdict: `On ${place.name}, the tunnel ${step.in} is no port of its bridge.`,
-      advice: repairOn(place),
+      ...repairOn(place),
     };
   if (table === overlayTableName && chain === "to-control")
     return {
@@ -166,13 +167,13 @@ function noTask({ place, destination }: Step): Failure {
     ownerOf(place, destination)?.name ??
     destination;
   const isDrift = place.node.drift?.some((one) =>
-    balancerTables.some((table) => one.includes(`${table} slots`)),
+    balancerTables.some((table) => one.identity.includes(`${table} slots`)),
   );
   if (isDrift)
     return {
       cause: "missing-vip",
       verdict: `${place.name} has lost its list of the tasks of service ${name}.`,
-      advice: repairOn(place),
+      ...repairOn(place),
     };
   return {
     cause: "no-task",
@@ -186,7 +187,7 @@ export function missingIpsec(scene: Scene, { place, source, destination, hook }:
   return {
     cause: "missing-ipsec",
     verdict: `The network is encrypted, and ${place.name} lacks the IPsec state or policy for ${peer}.`,
-    advice: repairOn(place),
+    ...repairOn(place),
   };
 }
 
@@ -227,7 +228,7 @@ function notForwarded(scene: Scene, there: readonly Step[], step: Step): Failure
     return {
       cause: "missing-mesh-rules",
       verdict: `The probe came by the routing mesh of ${entry.name}, but the task answers by ${place.name}: it has lost its rules for the mesh.`,
-      advice: repairOn(place),
+      ...repairOn(place),
     };
   if (way === "back") return undefined;
   const target = nameAt(scene, place, destination);

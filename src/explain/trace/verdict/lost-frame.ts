@@ -5,6 +5,7 @@ import type { Link } from "../evidence.ts";
 import { byFirewall, closedNetwork, dropAfter } from "./drops.ts";
 import { isExit } from "./path.ts";
 import {
+  capitalized,
   containerAt,
   type Failure,
   type Frame,
@@ -122,13 +123,13 @@ function untranslatedVip({ sender: { place, destination } }: Frame): Failure | u
   if (owner?.kind !== "service") return undefined;
   if (place.container !== "")
     if (
-      place.node.drift?.some((one) => one.includes("weft-services")) ||
+      place.node.drift?.some((one) => one.identity.includes("weft-services")) ||
       routeOf(place, destination)?.gateway === undefined
     )
       return {
         cause: "missing-vip",
         verdict: `${place.name} lacks the rule that leads the VIP ${destination} to a task of service ${owner.name}.`,
-        advice: repairOn(place),
+        ...repairOn(place),
       };
   return {
     cause: "no-shared-network",
@@ -141,7 +142,7 @@ function brokenLink({ receiver, nextHop, last }: Frame, links: readonly Passage[
   const failure = (passage: Passage, what: string, advice = repairOn(passage.place)): Failure => ({
     cause: passage.link.vni === undefined ? "link-down" : "tunnel-down",
     verdict: `The link ${linkText(passage)} ${what}.`,
-    advice,
+    ...advice,
   });
   const down = links.find(({ link }) => !link.isUp);
   if (down !== undefined) return failure(down, "is down");
@@ -153,7 +154,7 @@ function brokenLink({ receiver, nextHop, last }: Frame, links: readonly Passage[
   if (loose !== undefined) return failure(loose, "is no port of a bridge");
   const unplugged = links.find(({ link }) => !link.hasCarrier && link.network === undefined);
   if (unplugged !== undefined)
-    return failure(unplugged, "has no carrier", "See whether its other end is up.");
+    return failure(unplugged, "has no carrier", { advice: "See whether its other end is up." });
   if (
     receiver === undefined ||
     receiver.container === "" ||
@@ -166,7 +167,7 @@ function brokenLink({ receiver, nextHop, last }: Frame, links: readonly Passage[
     return {
       cause: "link-down",
       verdict: `${receiver.name} has lost its interface with the address ${nextHop}.`,
-      advice: repairOn(receiver),
+      ...repairOn(receiver),
     };
   return entrance.addresses.includes(nextHop) ? undefined : missingAddress(receiver, nextHop);
 }
@@ -175,7 +176,7 @@ export function missingAddress(place: SeenPlace, address: IpAddress): Failure {
   return {
     cause: "missing-address",
     verdict: `${place.name} has lost its address ${address}.`,
-    advice: repairOn(place),
+    ...repairOn(place),
   };
 }
 
@@ -186,7 +187,7 @@ function divertedTunnel({ sender }: Frame): Failure | undefined {
   if (layer !== "tunnel" || !isExit(sender) || usual === undefined || usual === out) return undefined;
   return {
     cause: "not-seen",
-    verdict: `${packetText(sender)} has left ${place.name} by ${out}, although the usual route to ${destination} leads by ${usual}. It was not seen again.`,
+    verdict: `${capitalized(packetText(sender))} has left ${place.name} by ${out}, although the usual route to ${destination} leads by ${usual}. It was not seen again.`,
     advice: `A rule of the routing has chosen that link: see \`ip rule\` on ${place.name}.`,
   };
 }
@@ -226,7 +227,7 @@ function missingEntry({ last, remote, receiver, nextHop, isUnresolved }: Frame):
     return {
       cause: "tunnel-down",
       verdict: `${host.name} has no tunnel for network ${remote.network}.`,
-      advice: repairOn(host),
+      ...repairOn(host),
     };
   const entries = host.fdb.filter(({ link, mac }) => link === tunnel.name && mac === remote.mac);
   const lacking = [
@@ -241,7 +242,7 @@ function missingEntry({ last, remote, receiver, nextHop, isUnresolved }: Frame):
     lacking && {
       cause: "missing-entry",
       verdict: `On ${host.name}, ${lacking[1]} for ${remote.name} on network ${remote.network}.`,
-      advice: repairOn(host),
+      ...repairOn(host),
     }
   );
 }
@@ -255,15 +256,14 @@ function isolatedPorts(links: readonly Passage[], { last }: Frame): Failure | un
   if (one === undefined || other === undefined) return undefined;
   const host = hostOf(last.place);
   const { drift, name } = last.place.node;
-  if (drift?.every((text) => !text.includes(one.name) && !text.includes(other.name)))
+  if (drift?.every(({ identity }) => !identity.includes(one.name) && !identity.includes(other.name)))
     return closedNetwork(linkOf(host, one.bridge)?.network);
   return {
     cause: "isolated",
     verdict: `On ${name}, the bridge's ports ${one.name} and ${other.name} are isolated.`,
-    advice:
-      drift === undefined
-        ? "See whether their network has the option enable_icc=false."
-        : repairOn(last.place),
+    ...(drift === undefined
+      ? { advice: "See whether their network has the option enable_icc=false." }
+      : repairOn(last.place)),
   };
 }
 
@@ -278,6 +278,7 @@ function tooLarge({ isLarge }: Scene, { last }: Frame, links: readonly Passage[]
     cause: "mtu",
     verdict: `The link ${linkText(narrow)} has an MTU of ${narrow.link.mtu}, and ${packetText(last)} has ${last.length} bytes. Small packets pass.`,
     advice: `Give all links of the network the same MTU. For weft's own links, \`weft drift --repair\` on ${narrow.place.node.name} does so.`,
+    repairNode: narrow.place.node.id,
   };
 }
 
@@ -291,7 +292,7 @@ function busyQdisc({ last, isUnresolved }: Frame, links: readonly Passage[]): Fa
   if (packets > mostOwnPackets)
     return {
       cause: "not-seen",
-      verdict: `${packetText(last)} was not seen beyond ${linkText(busy)} whose qdisc ${kind} has dropped or held back ${packets} packets of all its traffic meanwhile.`,
+      verdict: `${capitalized(packetText(last))} was not seen beyond ${linkText(busy)} whose qdisc ${kind} has dropped or held back ${packets} packets of all its traffic meanwhile.`,
       advice: `Try again when the link is less busy. \`tc -s qdisc show dev ${busy.link.name}\` shows the qdisc.`,
     };
   return {

@@ -21,6 +21,8 @@ export interface Evidence {
     readonly name: string;
     readonly report?: NodeReport | undefined;
     readonly failure?: string | undefined;
+    /** Set if the trace runs on a worker, which cannot query this node. */
+    readonly needsManager?: boolean;
   }[];
 }
 
@@ -71,6 +73,10 @@ export interface Failure {
   readonly advice: string;
   /** The text of the last hop, if the last step does not say it. */
   readonly detail?: string;
+  /** The node that the advice says to repair. Its drift is not listed again. */
+  readonly repairNode?: Id;
+  /** The node error that the verdict quotes. It is not listed again. */
+  readonly quotedError?: string | undefined;
 }
 
 export function sceneOf(evidence: Evidence): Scene {
@@ -143,8 +149,9 @@ export function packetText({ way, layer }: Sighting): string {
 }
 
 /** Returns the advice for something of weft's that another program has changed. */
-export function repairOn({ node }: SeenPlace): string {
-  return `Run \`weft drift --repair\` on ${node.name}, and stop the program that changes this.`;
+export function repairOn({ node }: SeenPlace): Pick<Failure, "advice" | "repairNode"> {
+  const advice = `Run \`weft drift --repair\` on ${node.name}, and stop the program that changes this.`;
+  return { advice, repairNode: node.id };
 }
 
 /** Returns how a place sends a step's packet to another node: `, by WireGuard`, with the relay. Empty for other packets. */
@@ -152,4 +159,9 @@ export function wireguardText({ place, destination }: Step): string {
   const way = ownerOf(place, destination)?.wireguard;
   if (way === undefined || place.container !== "") return "";
   return way.relay === undefined ? ", directly by WireGuard" : `, by WireGuard and the relay ${way.relay}`;
+}
+
+/** Capitalizes a phrase that starts a sentence. Not for names, which must keep their case. */
+export function capitalized(phrase: string): string {
+  return phrase.charAt(0).toUpperCase() + phrase.slice(1);
 }

@@ -2,6 +2,7 @@ import { dropAfter, missingIpsec, whyDropped } from "./drops.ts";
 import { missingAddress, whyLost } from "./lost-frame.ts";
 import { isExit } from "./path.ts";
 import {
+  capitalized,
   type Failure,
   linkOf,
   nameAt,
@@ -49,7 +50,7 @@ function withinHook(scene: Scene, last: Step): Failure | undefined {
   const program = last.destination.includes(":") ? "ip6tables-legacy" : "iptables-legacy";
   return {
     cause: "legacy-firewall",
-    verdict: `${packetText(last)} ends in the hook ${hook} of ${place.name}. No rule of nftables has dropped it, and ${program} has tables there.`,
+    verdict: `${capitalized(packetText(last))} ends in the hook ${hook} of ${place.name}. No rule of nftables has dropped it, and ${program} has tables there.`,
     advice: `weft cannot read these. Look at the chains ${hook.toUpperCase()} in \`${program}-save\`.`,
   };
 }
@@ -72,10 +73,9 @@ function notRouted(scene: Scene, last: Step): Failure | undefined {
     return {
       cause: "forwarding-off",
       verdict: `${destination} is no address of ${place.name}, and ${place.name} does not forward what comes by ${link.name}.`,
-      advice:
-        place.container === ""
-          ? `Turn the sysctl forwarding on. ${repairOn(place)}`
-          : "See why the packet was sent to this container.",
+      ...(place.container === ""
+        ? { advice: `Turn the sysctl forwarding on. ${repairOn(place).advice}`, repairNode: place.node.id }
+        : { advice: "See why the packet was sent to this container." }),
     };
   if (onward === undefined) return noRoute(scene, last, destination);
   const out = linkOf(place, onward.link);
@@ -96,7 +96,7 @@ export function noRoute(scene: Scene, { place }: Pick<Step, "place">, address: S
     return {
       cause: "link-down",
       verdict: `The link ${down.name} in ${place.name} is down.`,
-      advice: repairOn(place),
+      ...repairOn(place),
     };
   const name = nameAt(scene, place, address);
   const networks = place.endpoints.map(({ network }) => network);
@@ -127,7 +127,7 @@ function notDecapsulated(last: Step): Failure | undefined {
       verdict: tunnel
         ? `The tunnel ${tunnel.name} of network ${tunnel.network} on ${place.name} is down.`
         : `${place.name} has no tunnel with the VNI ${vni}.`,
-      advice: repairOn(place),
+      ...repairOn(place),
     };
   const bridge = linkOf(place, tunnel.bridge);
   if (bridge?.isUp !== true)
@@ -136,7 +136,7 @@ function notDecapsulated(last: Step): Failure | undefined {
       verdict: bridge
         ? `The link ${bridge.name} on ${place.name}, the bridge of network ${tunnel.network}, is down.`
         : `The tunnel ${tunnel.name} of network ${tunnel.network} on ${place.name} is no port of a bridge.`,
-      advice: repairOn(place),
+      ...repairOn(place),
     };
   if (tunnel.qdisc !== undefined)
     return {
@@ -151,7 +151,7 @@ export function wrongChecksum(last: Step): Failure | undefined {
   if (!last.place.counters.includes("checksum")) return undefined;
   return {
     cause: "underlay",
-    verdict: `${packetText(last)} reaches ${last.place.name}, and the kernel there counts wrong checksums.`,
+    verdict: `${capitalized(packetText(last))} reaches ${last.place.name}, and the kernel there counts wrong checksums.`,
     advice:
       "Some virtual network cards write them: try `ethtool -K LINK tx-checksum-ip-generic off` on the sender's host.",
   };
@@ -168,7 +168,7 @@ function misledTunnel(scene: Scene, steps: readonly Step[]): Failure | undefined
   return {
     cause: "missing-entry",
     verdict: `The tunnel of ${outer.place.name} leads ${owner.name} to ${nameAt(scene, outer.place, outer.destination)}, but it is on ${owner.node}.`,
-    advice: repairOn(outer.place),
+    ...repairOn(outer.place),
   };
 }
 
@@ -193,7 +193,7 @@ function unexplained({ isLarge, places }: Scene, last: Step): Failure {
       : "";
   return {
     cause: "not-seen",
-    verdict: `${packetText(last)} was last seen ${last.place.container === "" ? "on" : "in"} ${last.place.name}, ${positionText(last)}. No rule of nftables has dropped it.${also}`,
+    verdict: `${capitalized(packetText(last))} was last seen ${last.place.container === "" ? "on" : "in"} ${last.place.name}, ${positionText(last)}. No rule of nftables has dropped it.${also}`,
     advice:
       "`weft trace -v` lists the rules that it has met. Look there for eBPF programs, filters of tc, and ebtables.",
   };

@@ -1,5 +1,6 @@
 import type { Trace, TraceHop } from "../../../api/index.ts";
 import { listenerFor, whyNotListening } from "../../../containers/index.ts";
+import { resolverAddress } from "../../../core/index.ts";
 import { formatSocketAddress } from "../../../ports/index.ts";
 import { dropAfter, foreignSource } from "./drops.ts";
 import { hopsOf, placeOf, ruleLine } from "./hops.ts";
@@ -30,18 +31,18 @@ export function judge(evidence: Evidence, isVerbose: boolean): Trace {
   const Hops = [...hopsOf(scene, there, isVerbose), ...listenerHop(there.at(-1))];
   if (stop === undefined || stop.last?.way === "back") Hops.push(...hopsOf(scene, back, isVerbose));
   if (stop === undefined)
-    return { Reachable: true, ...success(scene, there.at(-1)), Hops, AlsoFound: [...unseenNodes(scene, "")] };
+    return { Reachable: true, ...success(scene, there.at(-1)), Hops, AlsoFound: [...unseenNodes(scene)] };
   const { cause, verdict, advice } = stop.failure;
   return {
     Reachable: false,
     Cause: cause,
-    Verdict: asSentence(verdict),
+    Verdict: verdict,
     Advice: advice,
     Hops: [...Hops, lastHop(scene, stop, isVerbose)],
     AlsoFound: [
       ...laterFaults(scene, there),
       ...driftOf(scene, stop.failure),
-      ...unseenNodes(scene, verdict),
+      ...unseenNodes(scene, stop.failure.quotedError),
     ],
   };
 }
@@ -100,6 +101,7 @@ function neverSent(scene: Scene): Failure {
     return {
       cause: "not-seen",
       verdict: `The probe got no answer, and ${container || nodes[0]?.name} could not be watched: ${reason}.`,
+      quotedError: reason,
       advice: "Try again.",
     };
   const lost = source.endpoints
@@ -130,7 +132,9 @@ function notListening(arrival: Step): Failure | undefined {
     destinationPort !== undefined &&
     whyNotListening(place.listeners, destination, destinationPort);
   if (!why) return undefined;
-  const isOtherAddress = why.includes(" only");
+  const isOtherAddress = place.listeners?.some(
+    ({ address, port }) => port === destinationPort && address !== resolverAddress,
+  );
   const onHost = `Publish the port, or start a server on ${place.name}. ${place.name} has no port ${destinationPort} of a container or a service at this address.`;
   return {
     cause: "no-listener",
@@ -159,7 +163,8 @@ function notAnswered(scene: Scene, arrival: Step): Failure | undefined {
     };
   if (routeOf(place, source) === undefined) {
     const failure = noRoute(scene, arrival, source);
-    return { ...failure, verdict: `The probe arrives, but ${failure.verdict}`, detail: "no route back" };
+    const lead = failure.cause === "link-down" ? "The probe arrives." : "The probe arrives, but";
+    return { ...failure, verdict: `${lead} ${failure.verdict}`, detail: "no route back" };
   }
   if (errno === "ECONNREFUSED")
     return {
@@ -246,28 +251,22 @@ function laterFaults(scene: Scene, there: readonly Step[]): readonly string[] {
   return notListening({ ...last, place: target })?.verdict.split("\n") ?? [];
 }
 
-function driftOf({ places }: Scene, { advice }: Failure): readonly string[] {
+function driftOf({ places }: Scene, { repairNode }: Failure): readonly string[] {
   return [...new Set(places.map(({ node }) => node))]
-    .filter(({ name }) => !advice.includes(`--repair\` on ${name}`))
+    .filter(({ id }) => id !== repairNode)
     .flatMap(({ name, drift }) => {
       if (drift === undefined)
         return `${name} may differ from weft's plan: the comparison has failed or taken too long. \`weft drift\` there shows it.`;
+      const listed = drift.slice(0, mostDrift).map((one) => `${one.identity} is ${one.drift}`);
       const more = drift.length > mostDrift ? ", and more" : "";
       return drift.length === 0
         ? []
-        : `${name} differs from weft's plan: ${drift.slice(0, mostDrift).join("; ")}${more}. \`weft drift\` there lists it.`;
+        : `${name} differs from weft's plan: ${listed.join("; ")}${more}. \`weft drift\` there lists it.`;
     });
 }
 
-function unseenNodes({ nodes }: Scene, verdict: string): readonly string[] {
+function unseenNodes({ nodes }: Scene, quotedError?: string): readonly string[] {
   return nodes.flatMap(({ name, failure }) =>
-    failure === undefined || verdict.includes(failure) ? [] : `${name} was not seen: ${failure}.`,
+    failure === undefined || failure === quotedError ? [] : `${name} was not seen: ${failure}.`,
   );
-}
-
-/** A verdict may begin with a name, which has to stay as it is. */
-function asSentence(text: string): string {
-  return text
-    .replace(/^(the|on|in) /, (word) => word.charAt(0).toUpperCase() + word.slice(1))
-    .replace(/, but The /, ", but the ");
 }

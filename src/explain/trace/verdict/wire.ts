@@ -1,6 +1,7 @@
 import type { Owner } from "../evidence.ts";
 import { byFirewall, dropAfter, missingIpsec } from "./drops.ts";
 import {
+  capitalized,
   destinationText,
   type Failure,
   type Frame,
@@ -44,7 +45,7 @@ function notEncapsulated(scene: Scene, last: Step, vtep: Step["destination"], no
   if (routeOf(place, vtep) !== undefined)
     return {
       cause: "not-seen",
-      verdict: `${packetText(last)} has entered the tunnel ${last.out} on ${place.name}, and no packet for ${node} came out.`,
+      verdict: `${capitalized(packetText(last))} has entered the tunnel ${last.out} on ${place.name}, and no packet for ${node} came out.`,
       advice: `Look at \`ip rule\` and \`ip xfrm policy\` there. \`ip -s link show ${last.out}\` counts the errors.`,
       detail: "in the tunnel",
     };
@@ -87,7 +88,7 @@ function betweenHosts(scene: Scene, last: Step, receiver: SeenPlace): Failure {
   if (filtered?.hasFilters)
     return {
       cause: "not-seen",
-      verdict: `${packetText(last)} has passed all rules of ${place.name}, and no rule of ${receiver.name} has seen it. ${filtered.name} on ${host.name} has filters of tc, which weft cannot follow.`,
+      verdict: `${capitalized(packetText(last))} has passed all rules of ${place.name}, and no rule of ${receiver.name} has seen it. ${filtered.name} on ${host.name} has filters of tc, which weft cannot follow.`,
       advice: `See \`tc filter show dev ${filtered.name} ${host === place ? "egress" : "ingress"}\` there. If they pass it, look between the two nodes.`,
     };
 
@@ -133,11 +134,13 @@ function inWireguard(
 
 /** Says that a packet went to a node that has not told what it has seen. */
 function unseenNode({ nodes, outcome }: Scene, last: Step, name: string): Failure {
-  const reason = nodes.find((node) => node.name === name)?.failure ?? "it was not asked";
+  const { failure: reason = "it was not asked", needsManager } =
+    nodes.find((node) => node.name === name) ?? {};
   return {
     cause: "not-seen",
     verdict: `${last.place.name} has sent ${packetText(last)} to ${name}, and what became of it there was not seen: ${reason}.${outcome.errno === "ECONNREFUSED" ? " A refusal came back, so probably nobody listens on that port." : ""}`,
-    advice: reason.includes("only a manager")
+    quotedError: reason,
+    advice: needsManager
       ? "Run the same trace on a manager: it follows the probe over all nodes."
       : `\`weft status\` says how ${name} is.`,
     detail: `what ${name} does with it`,
@@ -158,12 +161,12 @@ function outside(scene: Scene, last: Step): Failure {
     };
   if (
     isUntranslated &&
-    place.node.drift?.some((one) => /masq[46]|snat[46]|^nft-table .*inet weft /.test(one))
+    place.node.drift?.some((one) => /masq[46]|snat[46]|^nft-table .*inet weft( |$)/.test(one.identity))
   )
     return {
       cause: "no-masquerade",
       verdict: `${place.name} has lost its masquerading, so the probe has left with the address of ${sender.name}, ${source}.`,
-      advice: repairOn(place),
+      ...repairOn(place),
     };
   const target = destinationText(last);
   if (errno === "ECONNREFUSED")

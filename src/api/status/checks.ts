@@ -1,0 +1,62 @@
+/** The display name of each check, by its stable code. */
+export const checkNames = {
+  "address-pools": () => "addresses of new networks",
+  addresses: (subject) => `addresses of ${subject}`,
+  apparmor: () => "AppArmor",
+  "bridge-netfilter": () => "bridge netfilter",
+  cgroups: () => "cgroups",
+  "cluster-ca": () => "cluster: CA",
+  "cluster-gossip": () => "cluster: gossip",
+  "cluster-job": (subject) => `cluster: ${subject}`,
+  "cluster-network": (subject) => `cluster: network ${subject}`,
+  "cluster-node-identity": (subject) => `cluster: CA: node ${subject}`,
+  "cluster-node-state": (subject) => `cluster: node ${subject}`,
+  "cluster-node-warning": (subject) => `cluster: node ${subject}`,
+  "cluster-probes": () => "cluster: probes",
+  "cluster-quorum": () => "cluster: managers",
+  "cluster-reachability": () => "cluster",
+  "cluster-wireguard": () => "cluster: WireGuard",
+  "connection-limit": () => "connection limit",
+  container: (subject) => `container ${subject}`,
+  daemon: () => "daemon",
+  "default-route": () => "way out",
+  disk: () => "disk",
+  drift: () => "drift",
+  egress: (subject) => `way out: ${subject}`,
+  engine: (subject) => `engine ${subject}`,
+  "exposed-network": (subject) => `exposed network ${subject}`,
+  firewall: (subject) => `firewall: ${subject}`,
+  floods: (subject) => `floods on ${subject}`,
+  forwarding: (subject) => `forwarding: ${subject}`,
+  "gateway-arp": (subject) => `way out of ${subject}`,
+  "host-dns": () => "names on the host",
+  images: () => "images",
+  job: (subject) => subject,
+  "kernel-feature": (subject) => `kernel: ${subject}`,
+  "kernel-table": (subject) => `kernel table: ${subject}`,
+  "name-collision": (subject) => `name ${subject}`,
+  "network-route": (subject) => `way into ${subject}`,
+  "network-underlay": (subject) => `underlay of ${subject}`,
+  "node-connection": (subject) => `connection of ${subject}`,
+  "node-unchecked": () => "checks",
+  "path-mtu": (subject) => `path to ${subject}`,
+  policies: (subject) => `policies of ${subject}`,
+  "port-conflict": (subject) => `port ${subject}`,
+  "published-ports": (subject) => `published ports: ${subject}`,
+  runtime: () => "containers",
+  service: (subject) => `service ${subject}`,
+  underlay: (subject) => `underlay: ${subject}`,
+  "upstream-dns": () => "external names",
+} satisfies Record<string, (subject: string) => string>;
+
+export type FindingCode = keyof typeof checkNames;
+
+/** Returns the fields that identify a finding. Logic must use `Code` and `Subject`; `Check` is for display only. */
+export function checkOf(Code: FindingCode, Subject = "") {
+  return { Code, Subject, Check: checkNames[Code](Subject) };
+}
+
+/** Whether a check covers the cluster rather than a single host. */
+export function isClusterCheck(code: FindingCode): boolean {
+  return code.startsWith("cluster-");
+}
