@@ -54,7 +54,7 @@ export async function manyNetworks(): Promise<ClusterScaleFigures> {
       const [start, before] = [performance.now(), busy()];
       const connect = async (client: WeftClient) => {
         for (let i = 0; i < endpointsEach / nodeCount; i++)
-          await client.createSandbox({ Name: `${Name}-${i}`, Networks: [{ Network: Name }] });
+          await client.createContainer({ Name: `${Name}-${i}`, Networks: [{ Network: Name }] });
       };
       await Promise.all(clients.map(connect));
       networks.push({

@@ -25,7 +25,7 @@ export async function severalManagers(): Promise<ClusterScaleFigures> {
     for (let round = 0; round < 60; round++)
       for (const at of [0, 1] as const) {
         const create = () =>
-          workers[at].client.createSandbox({ Networks: [{ Network: "app", IPv4Address: nextAddress() }] });
+          workers[at].client.createContainer({ Networks: [{ Network: "app", IPv4Address: nextAddress() }] });
         times[at].push((await timed(1, create, 0)).medianMs);
       }
     const [one, three] = times.map((all) => `${timingOf(all.slice(10)).medianMs.toFixed(1)} ms`);

@@ -63,7 +63,7 @@ async function play(folders: readonly string[], stage: Stage, host: Shell, outsi
   expect(count(inward + own, "hello from web") === 4, "the published port does not lead to web");
 
   say("A container on the other network reaches the server neither by name nor by address:");
-  const address = await host.weft(["sandbox", "inspect", "-f", "{{.Networks.front.IPAddress}}", "web"]);
+  const address = await host.weft(["container", "inspect", "-f", "{{.Networks.front.IPAddress}}", "web"]);
   const urls = ["http://web/", `http://${address.trim()}/`];
   const back = ["run", "--network", "back", ...hostNode, "fetch.js", "500", ...urls];
   const denied = await host.weft(back, { status: 1 });

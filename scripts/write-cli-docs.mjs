@@ -28,6 +28,7 @@ function section(path) {
 
 /** The paths of all commands that do something, in the order of the helps. */
 function commandsBelow(path) {
+  if (path[0] === "container") return [path]; // its subcommands repeat the top-level commands
   const names = [...helpOf(path).matchAll(/^ {2}([a-z][a-z-]*)(?:\|[a-z]+)?(?= {2,}| [<[])/gm)].map(
     (match) => match[1],
   );

@@ -24,7 +24,7 @@ import type { Channel } from "./channel.ts";
  *
  * When the daemon refuses a request, the method throws the daemon's WeftError. Every method also throws:
  * - DAEMON_UNREACHABLE or DAEMON_FORBIDDEN when it could not send the request.
- * - ANSWER_LOST when it sent the request but got no whole answer. The daemon may have carried out the request.
+ * - RESPONSE_LOST when it sent the request but got no whole answer. The daemon may have carried out the request.
  * - ABORTED when the client's signal fired.
  */
 export class WeftClient extends BaseClient {

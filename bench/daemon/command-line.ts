@@ -43,9 +43,9 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
           {
             what: "the daemon's answer to weft ps",
             unit: "ms",
-            figure: (await timed(20, () => daemon.client.sandboxes())).medianMs,
+            figure: (await timed(20, () => daemon.client.containers())).medianMs,
           },
-          await ownWork(daemon, "attachContainer"),
+          await ownWork(daemon, "createAttachment"),
         );
       }),
     );
@@ -56,7 +56,7 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
 function weftCommands(daemon: TestDaemon): readonly TimedCommand[] {
   const weft = [process.execPath, weftProgram] as const;
   const env = { WEFT_HOST: daemon.socketPath };
-  const remove = () => daemon.client.removeSandbox("timed", { force: true });
+  const remove = () => daemon.client.removeContainer("timed", { force: true });
   return [
     { what: "weft version", argv: [...weft, "version"], env, aim: 120 },
     { what: "weft network ls", argv: [...weft, "network", "ls"], env, aim: 120 },

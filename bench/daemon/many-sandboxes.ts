@@ -70,11 +70,11 @@ export async function manySandboxes(sandboxes: number, rounds: number): Promise<
 
 /** Of one of the crowd, kB. */
 async function commandMemory({ client }: TestDaemon): Promise<number> {
-  return residentOf((await client.sandbox(crowdName(0))).State.Pid) * 1000;
+  return residentOf((await client.container(crowdName(0))).State.Pid) * 1000;
 }
 
 async function listing(daemon: TestDaemon, count: number, rounds: number): Promise<readonly DaemonFigure[]> {
-  const api = await timed(rounds * 2, () => daemon.client.sandboxes(), 3);
+  const api = await timed(rounds * 2, () => daemon.client.containers(), 3);
   const whole = await timed(rounds * 2, () => daemon.ok("ps"), 1);
   return [
     { what: `  weft ps with ${count}: the daemon's answer`, unit: "ms", figure: api.medianMs, aim: 200 },

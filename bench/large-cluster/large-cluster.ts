@@ -15,7 +15,7 @@ export const largeClusterParts = { 1: "large-cluster", 3: "large-cluster-etcd" }
 const nodeCount = Number(process.env.WEFT_BENCH_NODES ?? 2000);
 const serviceCount = 100;
 const replicas = Number(process.env.WEFT_BENCH_TASKS ?? 50 * nodeCount) / serviceCount;
-const Sandbox = { Command: { Args: ["serve"], Rootfs: "/" } };
+const Container = { Command: { Args: ["serve"], Rootfs: "/" } };
 
 /** A lab of three hosts that can be managers, and a fourth one with the crowd. */
 class LargeCluster {
@@ -149,7 +149,7 @@ class LargeCluster {
 
   async #createService(Replicas: number): Promise<string> {
     const Name = `s${this.#services++}`;
-    await this.#leader.client.createService({ Name, Replicas, Sandbox, EndpointMode: "dnsrr" });
+    await this.#leader.client.createService({ Name, Replicas, Container, EndpointMode: "dnsrr" });
     return Name;
   }
 

@@ -72,7 +72,7 @@ async function measure(serviceCount: number, Replicas: number) {
           Name: `s${at}`,
           Replicas,
           EndpointMode: "dnsrr",
-          Sandbox: { Command: { Args: ["serve"] } },
+          Container: { Command: { Args: ["serve"] } },
         }),
       );
     await decide();

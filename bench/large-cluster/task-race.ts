@@ -66,7 +66,7 @@ async function weftIn(lab: TestLab, folder: string): Promise<Contestant> {
     name: "weft",
     run: async (words) => (await nodes[0]?.ok(...words)) ?? "",
     containers: async () =>
-      (await Promise.all(nodes.map(({ client }) => client.sandboxes({ all: true })))).flat().length,
+      (await Promise.all(nodes.map(({ client }) => client.containers({ all: true })))).flat().length,
   };
 }
 

@@ -43,7 +43,7 @@ async function runContainers(one: TestDaemon, two: TestDaemon): Promise<OverlayH
   ];
   await one.ok(...run(server));
   await two.ok(...run(client));
-  const [serving, asking] = [await one.client.sandbox(server), await two.client.sandbox(client)];
+  const [serving, asking] = [await one.client.container(server), await two.client.container(client)];
   const weft = [process.execPath, weftProgram, "-H", one.socketPath] as const;
   return {
     version: await one.ok("version", "--format", "{{.Client.Version}}"),

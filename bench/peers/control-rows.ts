@@ -13,7 +13,7 @@ export async function networkRows(hosts: Hosts, rounds: number): Promise<readonl
   };
   const sandboxes = new Map<Contestant, PeerSandbox>();
   for (const [who, { peer }] of hosts)
-    sandboxes.set(who, await peer.startSandbox("running", await peer.createNetwork("home")));
+    sandboxes.set(who, await peer.startContainer("running", await peer.createNetwork("home")));
   for (let round = 0; round < rounds; round++)
     for (const [who, { peer }] of hosts) {
       const sandbox = sandboxes.get(who);
@@ -126,7 +126,7 @@ async function warmUp(peer: Peer): Promise<void> {
 }
 
 async function startTime(peer: Peer, name: string, ports: readonly string[]): Promise<number> {
-  const [sandbox, time] = await timedResult(() => peer.startSandbox(name, { name: "ports" }, ports));
+  const [sandbox, time] = await timedResult(() => peer.startContainer(name, { name: "ports" }, ports));
   await sandbox.delete();
   await peer.settled();
   return time;
@@ -135,7 +135,7 @@ async function startTime(peer: Peer, name: string, ports: readonly string[]): Pr
 /** No figure for what does not work: the last of the ports has to lead to a server. Gives how long the start took, ms. */
 async function checked(peer: Peer, path: Path): Promise<number> {
   const [sandbox, time] = await timedResult(() =>
-    peer.startSandbox("checked", { name: "ports" }, hundredPorts),
+    peer.startContainer("checked", { name: "ports" }, hundredPorts),
   );
   await answeredThrough(path, await sandbox.netns(), 8099);
   await sandbox.delete();

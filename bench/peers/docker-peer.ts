@@ -33,7 +33,7 @@ class DockerPeer implements Peer {
     return { name, delete: () => this.#engine.deleteNetwork(name) };
   }
 
-  async startSandbox(
+  async startContainer(
     name: string,
     network: Pick<PeerNetwork, "name">,
     ports: readonly string[] = [],

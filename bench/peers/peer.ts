@@ -8,7 +8,7 @@ export interface Peer {
   readonly version: string;
   createNetwork(name: string): Promise<PeerNetwork>;
   /** Makes a sandbox (a container that runs) with an endpoint on `network`. `ports` as Docker writes them, `8000-8099:8000-8099`. */
-  startSandbox(
+  startContainer(
     name: string,
     network: Pick<PeerNetwork, "name">,
     ports?: readonly string[],

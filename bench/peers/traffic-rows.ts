@@ -29,8 +29,8 @@ export class Traffic {
   async addHost(who: Contestant, { peer, path }: Host): Promise<void> {
     const network = await peer.createNetwork("traffic");
     const ports = [streamPort, webPort].map((port) => `${port}:${port}`);
-    const server = await peer.startSandbox("traffic-server", network, ports);
-    const neighbour = await peer.startSandbox("traffic-client", network);
+    const server = await peer.startContainer("traffic-server", network, ports);
+    const neighbour = await peer.startContainer("traffic-client", network);
     this.#servers.push(...(await startServers(await server.netns())));
     this.#ways.set(who, {
       direct: { client: await neighbour.netns(), address: await server.address() },

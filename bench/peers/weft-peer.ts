@@ -40,7 +40,7 @@ class WeftPeer implements Peer {
     return { name, delete: () => network.delete() };
   }
 
-  async startSandbox(
+  async startContainer(
     name: string,
     network: Pick<PeerNetwork, "name">,
     ports: readonly string[] = [],

@@ -68,11 +68,11 @@ async function addHost(
   ];
   // IPv4 alone: one socket a port.
   const others = `20000-${20_000 + count - own.length - 1}`;
-  await peer.startSandbox("others", network, [`0.0.0.0:${others}:${others}`]);
+  await peer.startContainer("others", network, [`0.0.0.0:${others}:${others}`]);
   const ports = own.map((port) => `0.0.0.0:${port}`);
-  const server = await (await peer.startSandbox("server", network, ports)).netns();
+  const server = await (await peer.startContainer("server", network, ports)).netns();
   await startServers(server, undo);
-  const inside = await (await peer.startSandbox("inside", network)).netns();
+  const inside = await (await peer.startContainer("inside", network)).netns();
   await runProgram(inside, "sysctl", ["-qw", "net.ipv4.ip_local_port_range=1024 65535"]);
   const host = netns.path;
   const outside = client.path;

@@ -1,6 +1,7 @@
 import type { Duplex } from "node:stream";
 import type {
   Attach,
+  AuthConfig,
   Cluster,
   ClusterInit,
   ClusterJoin,
@@ -8,6 +9,13 @@ import type {
   ClusterMembership,
   ClusterRestore,
   ClusterUpdate,
+  Container,
+  ContainerConsole,
+  ContainerCreate,
+  ContainerEndpoint,
+  ContainerProcess,
+  ContainerStats,
+  ContainerSummary,
   Created,
   Detach,
   DriftItem,
@@ -27,7 +35,6 @@ import type {
   Info,
   JoinToken,
   JoinTokenOptions,
-  Login,
   Network,
   NetworkConnect,
   NetworkCreate,
@@ -47,13 +54,6 @@ import type {
   PruneReport,
   PullProgress,
   RepairReport,
-  Sandbox,
-  SandboxConsole,
-  SandboxCreate,
-  SandboxEndpoint,
-  SandboxProcess,
-  SandboxStats,
-  SandboxSummary,
   Secret,
   SecretCreate,
   Service,
@@ -163,12 +163,12 @@ export interface NetworkOperations {
 
 /** The operations on network policies. Those of an overlay network need a manager. */
 export interface PolicyOperations {
-  /** Resolves when the policies hold. Throws POLICY_REFUSED. */
+  /** Resolves when the policies hold. Throws POLICY_REJECTED. */
   applyPolicies(request: PolicyApply): Promise<PolicyReport>;
   /** Returns the policies by their names. The filters are `name`, `network` and `stack`. */
   policies(filters: Filters): readonly PolicyInfo[];
   policy(name: string): PolicyInfo;
-  /** Removes all or none. Throws POLICY_NOT_FOUND, and POLICY_REFUSED if a test of another policy would fail. */
+  /** Removes all or none. Throws POLICY_NOT_FOUND, and POLICY_REJECTED if a test of another policy would fail. */
   removePolicies(names: readonly string[]): Promise<PolicyReport>;
   matrix(network: string): Promise<PolicyMatrix>;
   /** Yields the flows of this host, and on a manager those of all nodes. Throws for an invalid query before the first item. */
@@ -178,13 +178,13 @@ export interface PolicyOperations {
 /** The operations that change sandboxes and their commands. */
 export interface ContainerOperations {
   /** Creates a sandbox with its networks. With `start`, the command runs in the background when this resolves. */
-  createSandbox(request: SandboxCreate, options: { readonly start: boolean }): Promise<Created>;
-  removeSandbox(reference: string, options: { readonly force: boolean }): Promise<void>;
-  startSandbox(reference: string): Promise<void>;
+  createContainer(request: ContainerCreate, options: { readonly start: boolean }): Promise<Created>;
+  removeContainer(reference: string, options: { readonly force: boolean }): Promise<void>;
+  startContainer(reference: string): Promise<void>;
   /** `timeout`: seconds until SIGKILL; the sandbox's own stop timeout when undefined. */
-  stopSandbox(reference: string, options: { readonly timeout: number | undefined }): Promise<void>;
-  killSandbox(reference: string, options: { readonly signal: string }): Promise<void>;
-  restartSandbox(reference: string, options: { readonly timeout: number | undefined }): Promise<void>;
+  stopContainer(reference: string, options: { readonly timeout: number | undefined }): Promise<void>;
+  killContainer(reference: string, options: { readonly signal: string }): Promise<void>;
+  restartContainer(reference: string, options: { readonly timeout: number | undefined }): Promise<void>;
 }
 
 /** The operations on the host's images. */
@@ -202,7 +202,7 @@ export interface ImageOperations {
   /** Removes the images that no sandbox has: with `all` all of them, and otherwise those without a tag. */
   pruneImages(options: { readonly all: boolean }): Promise<ImageRemoval>;
   /** Asks the registry whether it accepts a login. The daemon does not keep the login. */
-  checkLogin(login: Login, signal: AbortSignal): Promise<void>;
+  checkAuth(login: AuthConfig, signal: AbortSignal): Promise<void>;
 }
 
 /** The operations on the host's volumes. */
@@ -273,7 +273,7 @@ export interface ServiceOperations {
   updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange>;
   /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */
   serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
-  rollBackService(reference: string): Promise<ServiceChange>;
+  rollbackService(reference: string): Promise<ServiceChange>;
   removeService(reference: string): Promise<void>;
   /** Creates or changes all networks and services of a stack, or none. */
   deployStack(name: string, spec: StackSpec, signal?: AbortSignal): Promise<readonly StackChange[]>;
@@ -295,13 +295,13 @@ export interface Upgrade {
 
 /** The operations that open a channel to a container; see schema/channel.ts. */
 export interface ChannelOperations {
-  /** Throws SANDBOX_NOT_FOUND and SANDBOX_NOT_RUNNING. */
-  sandboxChannel(reference: string): Upgrade;
+  /** Throws CONTAINER_NOT_FOUND and CONTAINER_NOT_RUNNING. */
+  containerStream(reference: string): Upgrade;
   /**
    * `reference` names a task, a slot or a service. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, SERVICE_NOT_FOUND, TASK_NOT_RUNNING,
-   * NODE_SILENT and QUOTA_EXCEEDED.
+   * NODE_UNREACHABLE and QUOTA_EXCEEDED.
    */
-  taskChannel(reference: string, signal: AbortSignal): Promise<Upgrade>;
+  taskStream(reference: string, signal: AbortSignal): Promise<Upgrade>;
 }
 
 /** The operations on container engines whose containers use weft's networks. */
@@ -311,33 +311,33 @@ export interface EngineOperations {
   addEngine(engine: EngineAdd): Promise<EngineChanges>;
   removeEngine(name: string): Promise<EngineChanges>;
   /** Connects an engine's container to a network. Creates its sandbox first if it has none. */
-  attachContainer(request: Attach): Promise<SandboxEndpoint>;
+  createAttachment(request: Attach): Promise<ContainerEndpoint>;
   /** Disconnects an engine's container, and removes its sandbox with its last network. Does nothing if that is done already. */
-  detachContainer(request: Detach): Promise<void>;
+  removeAttachment(request: Detach): Promise<void>;
 }
 
 /** The operations that say how the network is, and why something does not work. */
 export interface ExplainOperations {
-  /** Throws SANDBOX_NOT_FOUND and NODE_SILENT. A target that cannot be reached is no error. */
+  /** Throws CONTAINER_NOT_FOUND and NODE_UNREACHABLE. A target that cannot be reached is no error. */
   trace(request: TraceRequest): Promise<Trace>;
-  /** Yields a pcapng file. Throws SANDBOX_NOT_FOUND and SANDBOX_NOT_RUNNING before the first piece. */
+  /** Yields a pcapng file. Throws CONTAINER_NOT_FOUND and CONTAINER_NOT_RUNNING before the first piece. */
   capture(reference: string, query: CaptureQuery): AsyncIterable<Uint8Array>;
   /**
    * Yields events until `until` or `signal`, beginning when the first item is requested. Throws for an invalid query
    * before the first item.
    */
   events(query: EventQuery): AsyncIterable<Event>;
-  stats(): Promise<readonly SandboxStats[]>;
+  stats(): Promise<readonly ContainerStats[]>;
   /** Throws NOT_IN_CLUSTER. */
   pingNodes(): Promise<readonly NodePing[]>;
   /** This and the next three ask all nodes. A host without a cluster asks itself. They throw NOT_A_MANAGER and NO_QUORUM. */
   clusterDoctor(): Promise<readonly NodeList<Finding>[]>;
   clusterEngines(): Promise<readonly NodeList<Engine>[]>;
-  clusterStats(): Promise<readonly NodeList<SandboxStats>[]>;
-  clusterSandboxes(
+  clusterStats(): Promise<readonly NodeList<ContainerStats>[]>;
+  clusterContainers(
     filters: Filters,
     options: { readonly all: boolean },
-  ): Promise<readonly NodeList<SandboxSummary>[]>;
+  ): Promise<readonly NodeList<ContainerSummary>[]>;
 }
 
 /** The other operations: they describe the host and its sandboxes, check the host, and wait. */
@@ -346,13 +346,13 @@ export interface HostOperations {
   info(): Info;
 
   /** Returns the running sandboxes, newest first. With `all`, returns the others too. */
-  sandboxes(filters: Filters, options: { readonly all: boolean }): readonly SandboxSummary[];
-  sandbox(reference: string): Promise<Sandbox>;
+  containers(filters: Filters, options: { readonly all: boolean }): readonly ContainerSummary[];
+  container(reference: string): Promise<Container>;
   /**
    * Resolves when the sandbox's command has ended, or at once when it is not running. With `start`, first starts the
    * command and then waits for the end of this run only.
    */
-  waitSandbox(
+  waitContainer(
     reference: string,
     options: { readonly start: boolean; readonly signal: AbortSignal },
   ): Promise<WaitResult>;
@@ -364,12 +364,12 @@ export interface HostOperations {
   logs(reference: string, query: LogQuery): AsyncIterable<Uint8Array>;
   /**
    * Returns where to connect to a sandbox's command. Prepares a command that was never started for its start, so that
-   * the client receives all of its output. Throws SANDBOX_NOT_RUNNING when the command has ended or waits for a
+   * the client receives all of its output. Throws CONTAINER_NOT_RUNNING when the command has ended or waits for a
    * restart.
    */
-  attachSandbox(reference: string): Promise<SandboxConsole>;
-  /** Throws SANDBOX_NOT_RUNNING. */
-  sandboxProcesses(reference: string): Promise<readonly SandboxProcess[]>;
+  attachContainer(reference: string): Promise<ContainerConsole>;
+  /** Throws CONTAINER_NOT_RUNNING. */
+  containerProcesses(reference: string): Promise<readonly ContainerProcess[]>;
 
   drift(): Promise<readonly DriftItem[]>;
   repair(): Promise<RepairReport>;

@@ -4,12 +4,12 @@ import type { ChannelOperations, Upgrade } from "../api/index.ts";
 import { acceptStreams, type ClusterNode, openStream, streamQuestion } from "../cluster/index.ts";
 import { namingPart, splice } from "../core/index.ts";
 import { runningTask } from "../services/index.ts";
-import { type SandboxParts, sandboxTarget } from "./sandbox-target.ts";
+import { type ContainerParts, containerTarget } from "./container-target.ts";
 import { type ChannelTarget, serveChannel } from "./serve-channel.ts";
 import { type TaskParts, taskTarget } from "./task-target.ts";
 
 /** The parts of a daemon that {@link HostChannels} uses. */
-export type HostChannelsInit = SandboxParts & TaskParts & { readonly node: ClusterNode };
+export type HostChannelsInit = ContainerParts & TaskParts & { readonly node: ClusterNode };
 
 /** Asks a node for a channel to one of its tasks. What the client does there is in no record. */
 const channelQuestion = streamQuestion("channel", z.object({ task: z.string() }));
@@ -27,12 +27,12 @@ export class HostChannels implements ChannelOperations {
     );
   }
 
-  sandboxChannel(reference: string): Upgrade {
+  containerStream(reference: string): Upgrade {
     const record = this.#init.registry.find(reference);
-    return { peer: `sandbox ${record.name}`, take: this.#serverOf(sandboxTarget(this.#init, record)) };
+    return { peer: `sandbox ${record.name}`, take: this.#serverOf(containerTarget(this.#init, record)) };
   }
 
-  async taskChannel(reference: string, signal: AbortSignal): Promise<Upgrade> {
+  async taskStream(reference: string, signal: AbortSignal): Promise<Upgrade> {
     const { manager, questions } = this.#init.node;
     const { id, name, node } = runningTask(manager, reference);
     const peer = `task ${name} on ${questions.hostnameOf(node)}`;

@@ -16,7 +16,6 @@ const topLevel: Advice = {
   plugin: "weft installs no plugins, but uses the network plugins that run on this host",
   system: "use weft info, weft events or weft network prune",
   compose: "use weft stack deploy, or docker compose with weft's networks after weft engine add docker",
-  create: "use weft run -d, or weft sandbox create for a sandbox without a command",
   cp: "weft copies no files: mount a directory with -v, or use weft exec with tar",
   "pause unpause": "use weft kill with --signal SIGSTOP or SIGCONT",
   "rename update": "weft cannot change a sandbox: remove it, and run it again",
@@ -77,6 +76,7 @@ const stop: Advice = { "--signal -s": "use weft kill --signal, or weft run --sto
 const lacking: Readonly<Record<string, Advice>> = {
   weft: topLevel,
   "weft run": run,
+  "weft create": run,
   "weft exec": { "--detach -d --detach-keys": "weft exec always runs in the foreground" },
   "weft ps": { "--last -n --latest -l": "weft ps -a lists the newest first", "--size -s": lacksOption },
   "weft logs": { "--details": lacksOption },
@@ -142,5 +142,6 @@ const lacking: Readonly<Record<string, Advice>> = {
 
 /** Returns what to do in place of a word of Docker that `command` lacks, such as `weft run`. Undefined for other words. */
 export function adviceFor(command: string, word: string): string | undefined {
-  return Object.entries(lacking[command] ?? {}).find(([words]) => words.split(" ").includes(word))?.[1];
+  const shortForm = command.replace("weft container ls", "weft ps").replace("weft container", "weft");
+  return Object.entries(lacking[shortForm] ?? {}).find(([words]) => words.split(" ").includes(word))?.[1];
 }

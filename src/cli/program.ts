@@ -17,7 +17,7 @@ import { flowsCommand } from "./commands/flows.ts";
 import { graphCommand } from "./commands/graph.ts";
 import { imageCommand } from "./commands/image.ts";
 import { infoCommand, metricsCommand, versionCommand } from "./commands/info.ts";
-import { inspectCommand } from "./commands/inspect.ts";
+import { containerInspectCommand, inspectCommand } from "./commands/inspect.ts";
 import { labCommand } from "./commands/lab.ts";
 import {
   killCommand,
@@ -36,7 +36,7 @@ import { policyCommand } from "./commands/policy.ts";
 import { portCommand } from "./commands/port.ts";
 import { portForwardCommand } from "./commands/port-forward.ts";
 import { psCommand } from "./commands/ps.ts";
-import { runCommand } from "./commands/run.ts";
+import { createCommand, runCommand } from "./commands/run.ts";
 import { sandboxCommand } from "./commands/sandbox.ts";
 import { secretCommand } from "./commands/secret.ts";
 import { serviceCommand } from "./commands/service.ts";
@@ -74,8 +74,9 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "ui", summary: "Show a live map in the browser", configure: uiCommand },
     { name: "graph", summary: "Print the map for Graphviz or Mermaid", configure: graphCommand },
   ],
-  "Sandboxes:": [
+  "Containers:": [
     { name: "run", summary: "Run an image or a command in a new sandbox", configure: runCommand },
+    { name: "create", summary: "Create a container without starting it", configure: createCommand },
     { name: "exec", summary: "Run a command in an existing sandbox", configure: execCommand },
     { name: "ps", summary: "List sandboxes", configure: psCommand },
     { name: "logs", summary: "Print the output of a sandbox's command", configure: logsCommand },
@@ -98,7 +99,8 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "kill", summary: "Send a signal to sandboxes", configure: killCommand },
     { name: "wait", summary: "Wait for sandboxes to stop and print exit statuses", configure: waitCommand },
     { name: "rm", summary: "Remove sandboxes", configure: rmCommand },
-    { name: "sandbox", summary: "Manage sandboxes", configure: sandboxCommand },
+    { name: "container", summary: "Manage containers", configure: containerCommand },
+    { name: "sandbox", summary: "Manage bare network namespaces", configure: sandboxCommand },
   ],
   "Images and volumes:": [
     { name: "image", summary: "Manage images", configure: imageCommand },
@@ -158,6 +160,25 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
   ],
 };
 
+/** Top-level commands that are also subcommands of `weft container`, mapped to their name and aliases there. */
+const containerSubcommands: ReadonlyMap<string, readonly string[]> = new Map([
+  ["ps", ["ls", "ps", "list"]],
+  ["rm", ["rm", "remove"]],
+  ..."run create exec logs port top attach start stop restart kill wait stats"
+    .split(" ")
+    .map((name): [string, string[]] => [name, [name]]),
+]);
+
+/** `weft container …`. */
+function containerCommand(command: WeftCommand, context: CliContext): void {
+  for (const entry of Object.values(commands).flat()) {
+    const [name, ...aliases] = containerSubcommands.get(entry.name) ?? [];
+    if (name !== undefined)
+      entry.configure(command.command(name).aliases(aliases).description(entry.summary), context);
+  }
+  containerInspectCommand(command.command("inspect").description("Print container details as JSON"), context);
+}
+
 /** Commands that only weft itself and its completion scripts use. */
 const hiddenCommands: Readonly<Record<string, CommandEntry["configure"]>> = {
   __complete: (command, context) => completeCommand(command, context, weftProgram),
@@ -183,8 +204,8 @@ export async function runCli(
     if (!(error instanceof Error) || error.message !== "") await context.printError(error);
     if (error instanceof ExitError) return error.status;
     // The other exit statuses of `run` and `exec` belong to the command that they run, as with Docker.
-    const [name, subcommand] = commandsIn(withUsualCommand(words));
-    if (["run", "exec"].includes((name === "lab" || name === "service" ? subcommand : name) ?? ""))
+    const [name = "", subcommand = ""] = commandsIn(withUsualCommand(words));
+    if (["run", "exec"].includes(["container", "lab", "service"].includes(name) ? subcommand : name))
       return startFailureNumber(error);
     return error instanceof UsageError ? 2 : 1;
   } finally {
@@ -284,17 +305,15 @@ const imageShortcuts: ReadonlyMap<string, string> = new Map([
   ...["pull", "import", "load", "tag"].map((name) => [name, name] as const),
 ]);
 
-/** Turns Docker's other form of a command into weft's: `container ls` into `ps`, and `images` into `image ls`. */
+/** Turns Docker's other form of a command into weft's: `system info` into `info`, and `images` into `image ls`. */
 function withUsualCommand(argv: readonly string[]): readonly string[] {
   const commandWords = commandsIn(argv);
-  const [first = "", second = "--help", ...rest] = commandWords;
+  const [first = "", second = "", ...rest] = commandWords;
   const ofImage = imageShortcuts.get(first);
   if (ofImage !== undefined)
     return [...argv.slice(0, -commandWords.length), "image", ofImage, ...commandWords.slice(1)];
-  const isLong = first === "container" || (first === "system" && ["info", "events"].includes(second));
-  if (!isLong) return argv;
-  const shortNames: Readonly<Record<string, string>> = { ls: "ps", list: "ps", remove: "rm" };
-  return [...argv.slice(0, -commandWords.length), shortNames[second] ?? second, ...rest];
+  if (first !== "system" || !["info", "events"].includes(second)) return argv;
+  return [...argv.slice(0, -commandWords.length), second, ...rest];
 }
 
 /** Returns the words of `argv` from the first one that is not an option of weft itself. */

@@ -21,7 +21,7 @@ export interface ManagerRoute<Session, Body = unknown, Answer = unknown> {
 
 /** Sends requests to a manager. */
 export interface ManagerCaller {
-  /** Throws the manager's errors, MANAGER_UNREACHABLE, ANSWER_LOST and BAD_ANSWER. */
+  /** Throws the manager's errors, MANAGER_UNREACHABLE, RESPONSE_LOST and INVALID_RESPONSE. */
   call<Body, Answer>(
     route: ManagerRoute<never, Body, Answer>,
     body?: NoInfer<Body>,

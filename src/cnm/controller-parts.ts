@@ -37,7 +37,7 @@ import { schema } from "./records/schema.ts";
 const ownNetns = "/proc/self/ns/net";
 
 /**
- * Opens the parts of a real controller: root folder, store, kernel, facts, resolver and ports. Throws NO_ROOT,
+ * Opens the parts of a real controller: root folder, store, kernel, facts, resolver and ports. Throws ROOT_REQUIRED,
  * INVALID_OPTION, CONTROLLER_RUNNING or SCHEMA_NEWER; then everything is closed again.
  */
 export async function openParts(options: ControllerOptions): Promise<ControllerParts> {

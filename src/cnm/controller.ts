@@ -101,7 +101,7 @@ export class Controller {
   }
 
   /**
-   * Opens a controller and makes the host match its records. Throws NO_ROOT, CONTROLLER_RUNNING with the other
+   * Opens a controller and makes the host match its records. Throws ROOT_REQUIRED, CONTROLLER_RUNNING with the other
    * process's id, SCHEMA_NEWER, INVALID_OPTION, and DRIVER_NOT_FOUND if the driver of an existing network is missing.
    * Then nothing was changed.
    */

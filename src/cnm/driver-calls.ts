@@ -60,7 +60,7 @@ export function driverJoin(
 }
 
 /**
- * Calls a driver. An error that is not a WeftError becomes ABORTED if the signal was aborted, or else DRIVER_ANSWER.
+ * Calls a driver. An error that is not a WeftError becomes ABORTED if the signal was aborted, or else INVALID_DRIVER_RESPONSE.
  * Both contain the driver's own message.
  */
 export async function callDriver<T>(
@@ -77,14 +77,14 @@ export async function callDriver<T>(
       throw new WeftError("ABORTED", `the request was aborted during ${verb} of driver ${name}`, {
         cause: error,
       });
-    throw new WeftError("DRIVER_ANSWER", `driver ${name} failed at ${verb}: ${messageOf(error)}`, {
+    throw new WeftError("INVALID_DRIVER_RESPONSE", `driver ${name} failed at ${verb}: ${messageOf(error)}`, {
       cause: error,
     });
   }
 }
 
 /**
- * Checks the result of a driver's createNetwork. It must be an object that JSON can represent. Throws DRIVER_ANSWER.
+ * Checks the result of a driver's createNetwork. It must be an object that JSON can represent. Throws INVALID_DRIVER_RESPONSE.
  */
 export function checkedNetworkAnswer(driver: Pick<Driver, "name">, answer: unknown): NetworkAnswer {
   const refuse = refusal(driver, "createNetwork");
@@ -92,7 +92,7 @@ export function checkedNetworkAnswer(driver: Pick<Driver, "name">, answer: unkno
   return readJson(answer, refuse) as NetworkAnswer; // isRecord() has checked that it is an object
 }
 
-/** Checks the result of a driver's createEndpoint. Throws DRIVER_ANSWER. */
+/** Checks the result of a driver's createEndpoint. Throws INVALID_DRIVER_RESPONSE. */
 export function checkedEndpointAnswer(driver: Pick<Driver, "name">, answer: unknown): EndpointAnswer {
   const refuse = refusal(driver, "createEndpoint");
   if (!isRecord(answer)) throw refuse("an object", answer);
@@ -103,7 +103,7 @@ export function checkedEndpointAnswer(driver: Pick<Driver, "name">, answer: unkn
   };
 }
 
-/** Checks the result of a driver's join. Throws DRIVER_ANSWER. */
+/** Checks the result of a driver's join. Throws INVALID_DRIVER_RESPONSE. */
 export function checkedJoinAnswer(driver: Pick<Driver, "name">, answer: unknown): JoinAnswer {
   const refuse = refusal(driver, "join");
   if (!isRecord(answer)) throw refuse("an object", answer);
@@ -131,7 +131,7 @@ type Refuse = (should: string, answered: unknown) => WeftError;
 function refusal({ name }: Pick<Driver, "name">, verb: string): Refuse {
   return (should, answered) =>
     new WeftError(
-      "DRIVER_ANSWER",
+      "INVALID_DRIVER_RESPONSE",
       `driver ${name} answered ${shown(answered)} to ${verb} where it should be ${should}`,
     );
 }
@@ -173,9 +173,13 @@ function read<T>(value: unknown, parse: (text: string) => T, refuse: Refuse): T 
     return parse(value);
   } catch (error) {
     if (!isWeftError(error)) throw error;
-    throw new WeftError("DRIVER_ANSWER", `${refuse("something else", value).message}: ${error.message}`, {
-      cause: error,
-    });
+    throw new WeftError(
+      "INVALID_DRIVER_RESPONSE",
+      `${refuse("something else", value).message}: ${error.message}`,
+      {
+        cause: error,
+      },
+    );
   }
 }
 

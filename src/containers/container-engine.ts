@@ -1,5 +1,5 @@
 import { basename } from "node:path";
-import { containerLabel, type SandboxCreate, type SandboxSummary } from "../api/index.ts";
+import { type ContainerCreate, type ContainerSummary, containerLabel } from "../api/index.ts";
 
 /** Whether a network namespace is one of Podman's. Other engines with CNI name theirs otherwise. */
 export function isPodmans(netns: string): boolean {
@@ -8,9 +8,9 @@ export function isPodmans(netns: string): boolean {
 
 /** Returns the engine that runs a container, or undefined for weft's own. Only Docker has its links handed over. */
 export function engineOf(
-  { Labels, Netns }: Pick<SandboxCreate, "Labels" | "Netns">,
+  { Labels, Netns }: Pick<ContainerCreate, "Labels" | "Netns">,
   hasHandover: boolean,
-): SandboxSummary["Engine"] {
+): ContainerSummary["Engine"] {
   if (Netns === "" || Labels[containerLabel] === undefined) return undefined;
   if (hasHandover) return "docker";
   return isPodmans(Netns) ? "podman" : "cni";

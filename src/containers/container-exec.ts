@@ -11,7 +11,7 @@ import { type ContainerRecord, requireCommand, requireProcess } from "./containe
 import { environmentOf } from "./container-request.ts";
 import type { Checked } from "./health.ts";
 
-/** Translates an exec request for the OCI runtime. Throws NO_COMMAND, SANDBOX_NOT_RUNNING and INVALID_COMMAND. */
+/** Translates an exec request for the OCI runtime. Throws NO_COMMAND, CONTAINER_NOT_RUNNING and INVALID_COMMAND. */
 export function execCall(
   launcher: Pick<Launcher, "exec">,
   record: ContainerRecord,

@@ -1,4 +1,10 @@
-import type { ContainerOperations, Created, EndpointConfig, NewEvent, SandboxCreate } from "../api/index.ts";
+import type {
+  ContainerCreate,
+  ContainerOperations,
+  Created,
+  EndpointConfig,
+  NewEvent,
+} from "../api/index.ts";
 import { type Controller, checkName } from "../cnm/index.ts";
 import {
   type Clock,
@@ -100,12 +106,12 @@ export class ContainerManager implements ContainerOperations {
    * Creates a container. With `start`, its command runs when this resolves. After an error, the container does not
    * exist.
    */
-  async createSandbox(
-    request: SandboxCreate,
+  async createContainer(
+    request: ContainerCreate,
     { start, handover, awaitsLabels }: CreateOptions,
   ): Promise<Created> {
     const { registry, random, clock, controller, images } = this.#init;
-    if (request.Name !== "") checkName("sandbox", request.Name);
+    if (request.Name !== "") checkName("container", request.Name);
     const name = request.Name === "" ? registry.freeName(random) : request.Name;
     const id = newId(random);
     const image = request.Command?.Image === undefined ? undefined : images.find(request.Command.Image);
@@ -152,10 +158,10 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Starts the command. Does nothing if it is running. Throws SANDBOX_NOT_FOUND, NO_COMMAND, and the reason if the
+   * Starts the command. Does nothing if it is running. Throws CONTAINER_NOT_FOUND, NO_COMMAND, and the reason if the
    * command cannot start.
    */
-  startSandbox(reference: string): Promise<void> {
+  startContainer(reference: string): Promise<void> {
     return this.#locked(reference, async (record) => {
       if (record.process !== undefined) return;
       requireCommand(record);
@@ -168,7 +174,7 @@ export class ContainerManager implements ContainerOperations {
    * Stops the command with its stop signal, and with SIGKILL after `timeout` seconds. Does nothing if it is not
    * running.
    */
-  stopSandbox(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
+  stopContainer(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
     return this.#locked(reference, async (record) => {
       if (!isActive(record)) return;
       await this.#commands.end(record, timeout);
@@ -177,7 +183,7 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** Stops the command if it is running, and starts it. */
-  restartSandbox(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
+  restartContainer(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
     return this.#locked(reference, async (record) => {
       requireCommand(record);
       if (isActive(record)) await this.#commands.end(record, timeout, { keepOpen: true });
@@ -187,10 +193,10 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Sends the command a signal, even while {@link stopSandbox} waits for its end. After SIGKILL or the container's stop
-   * signal, the command is not restarted. Throws SANDBOX_NOT_RUNNING and INVALID_SIGNAL.
+   * Sends the command a signal, even while {@link stopContainer} waits for its end. After SIGKILL or the container's stop
+   * signal, the command is not restarted. Throws CONTAINER_NOT_RUNNING and INVALID_SIGNAL.
    */
-  async killSandbox(reference: string, { signal }: { readonly signal: string }): Promise<void> {
+  async killContainer(reference: string, { signal }: { readonly signal: string }): Promise<void> {
     const record = this.#init.registry.find(reference);
     const stops = preventsRestart(record, signal);
     const run = this.#commands.run(record.id);
@@ -202,32 +208,32 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Removes a container. Unless `force` is true, throws SANDBOX_RUNNING if its command is running or another container
+   * Removes a container. Unless `force` is true, throws CONTAINER_RUNNING if its command is running or another container
    * uses its namespace.
    */
-  async removeSandbox(reference: string, { force }: { readonly force: boolean }): Promise<void> {
+  async removeContainer(reference: string, { force }: { readonly force: boolean }): Promise<void> {
     const { registry } = this.#init;
     const { id, name } = registry.find(reference);
-    refuseShortId("sandbox", reference, name);
-    if (force) await this.#commands.run(id)?.kill("SIGKILL"); // even while `stopSandbox` waits for its end
+    refuseShortId("container", reference, name);
+    if (force) await this.#commands.run(id)?.kill("SIGKILL"); // even while `stopContainer` waits for its end
     await this.#lock.run(id, async () => {
       const record = registry.require(id);
       if (isActive(record) && !force) {
         throw new WeftError(
-          "SANDBOX_RUNNING",
+          "CONTAINER_RUNNING",
           `cannot remove sandbox ${record.name}: it is running: stop it first, or use force`,
         );
       }
       if (this.#openSandboxes.get(id)?.info().handover === true && !force)
         throw new WeftError(
-          "SANDBOX_RUNNING",
+          "CONTAINER_RUNNING",
           `cannot remove sandbox ${record.name}: Docker runs it: use docker rm, or force`,
         );
       const [guest] = this.#openSandboxes.guestsOf(id);
       if (guest !== undefined && !force) {
         const user = registry.get(guest)?.name ?? shortId(guest); // it has no record before its command starts
         throw new WeftError(
-          "SANDBOX_RUNNING",
+          "CONTAINER_RUNNING",
           `cannot remove sandbox ${record.name}: sandbox ${user} uses its network: stop that sandbox first, or use force`,
         );
       }
@@ -240,8 +246,8 @@ export class ContainerManager implements ContainerOperations {
   async removeAll(): Promise<void> {
     const outcomes = await Promise.allSettled(
       Array.from(this.#init.registry.all(), async ({ id }) => {
-        await this.stopSandbox(id, { timeout: undefined });
-        if (this.#init.registry.get(id) !== undefined) await this.removeSandbox(id, { force: true });
+        await this.stopContainer(id, { timeout: undefined });
+        if (this.#init.registry.get(id) !== undefined) await this.removeContainer(id, { force: true });
       }),
     );
     throwAll(
@@ -265,7 +271,7 @@ export class ContainerManager implements ContainerOperations {
     const { ended } = await this.#locked(reference, async (record) => {
       requireCommand(record);
       if (record.process !== undefined)
-        throw new WeftError("SANDBOX_RUNNING", `sandbox ${record.name} is already running`);
+        throw new WeftError("CONTAINER_RUNNING", `sandbox ${record.name} is already running`);
       await this.#commands.start({ ...record, restarts: 0 });
       this.#emit("start", record);
       return { ended: this.#commands.next(record.id, signal) }; // must come before anybody can record the end
@@ -275,7 +281,7 @@ export class ContainerManager implements ContainerOperations {
 
   /**
    * Prepares a container for a client that is about to attach. If its command was never started, creates the container,
-   * and the client starts the command. Throws SANDBOX_NOT_RUNNING and NO_COMMAND.
+   * and the client starts the command. Throws CONTAINER_NOT_RUNNING and NO_COMMAND.
    */
   attach(reference: string): Promise<ContainerRecord> {
     return this.#locked(reference, async (record) => {
@@ -293,7 +299,7 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  /** Gives an engine's container its name, labels and aliases. Throws SANDBOX_EXISTS and INVALID_NAME. */
+  /** Gives an engine's container its name, labels and aliases. Throws CONTAINER_EXISTS and INVALID_NAME. */
   describe(reference: string, description: Description): Promise<void> {
     return this.#locked(reference, async (record) => {
       const { name = record.name } = description;
@@ -346,7 +352,7 @@ export class ContainerManager implements ContainerOperations {
     return this.#locked(id, async (record) => {
       const run = this.#commands.run(id);
       if (run === undefined && !(stops && record.restarting === true))
-        throw new WeftError("SANDBOX_NOT_RUNNING", `cannot kill sandbox ${record.name}: it is not running`);
+        throw new WeftError("CONTAINER_NOT_RUNNING", `cannot kill sandbox ${record.name}: it is not running`);
       await run?.kill(signal);
       this.#emit("kill", record, { signal });
       if (stops) await this.#commands.keepStopped(id, run);
@@ -384,9 +390,9 @@ export class ContainerManager implements ContainerOperations {
 
   #emit(Action: string, { id, name }: ContainerRecord, facts: Readonly<Record<string, string>> = {}): void {
     this.#init.emit({
-      Type: "sandbox",
+      Type: "container",
       Action,
-      Actor: { Id: id, Name: name, Attributes: { sandbox: name, ...facts } },
+      Actor: { Id: id, Name: name, Attributes: { container: name, ...facts } },
     });
   }
 }

@@ -92,7 +92,7 @@ export class ContainerNetworks {
     return network.name;
   }
 
-  /** Gives a container without a command what its engine says about it. Throws SANDBOX_EXISTS and INVALID_NAME. */
+  /** Gives a container without a command what its engine says about it. Throws CONTAINER_EXISTS and INVALID_NAME. */
   async describe(
     record: ContainerRecord,
     {

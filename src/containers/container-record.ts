@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { EndpointConfig, SandboxCreate } from "../api/index.ts";
+import { ContainerCreate, EndpointConfig } from "../api/index.ts";
 import type { ContainerLabels } from "../cnm/index.ts";
 import { WeftError } from "../core/index.ts";
 import type { ProcessIdentity } from "../runtime/index.ts";
@@ -42,7 +42,7 @@ export const ContainerRecord = recordOf({
   /** ms since 1970. */
   created: z.number(),
   /** The daemon's configuration can give it values that a request cannot have, such as a very small size of logs. */
-  config: withoutLimits(SandboxCreate),
+  config: withoutLimits(ContainerCreate),
   /** The id of its image. `config` has the image's defaults already. */
   image: IdText.optional(),
   /** What an engine calls the image of its container. It is only for people. */
@@ -101,15 +101,15 @@ export function requireCommand({ config, name }: ContainerRecord): void {
     throw new WeftError("NO_COMMAND", `sandbox ${name} has no command to start`);
 }
 
-/** Returns the process of a running command. Throws SANDBOX_NOT_RUNNING. */
+/** Returns the process of a running command. Throws CONTAINER_NOT_RUNNING. */
 export function requireProcess({ name, process }: ContainerRecord): ProcessIdentity {
   if (process !== undefined) return process.identity;
-  throw new WeftError("SANDBOX_NOT_RUNNING", `sandbox ${name} is not running`);
+  throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} is not running`);
 }
 
-/** Throws SANDBOX_NOT_RUNNING if the command has ended, so that a client cannot attach. The message is Docker's. */
+/** Throws CONTAINER_NOT_RUNNING if the command has ended, so that a client cannot attach. The message is Docker's. */
 export function refuseEnded({ name, process, restarting, ending }: ContainerRecord): void {
   if (process !== undefined || (ending === undefined && restarting !== true)) return;
   const words = restarting === true ? "is restarting, wait until it is running" : "is not running";
-  throw new WeftError("SANDBOX_NOT_RUNNING", `sandbox ${name} ${words}`);
+  throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} ${words}`);
 }

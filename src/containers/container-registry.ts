@@ -73,17 +73,17 @@ export class ContainerRegistry {
   }
 
   /**
-   * Finds a container by its id, its name, or a unique beginning of its id. Throws SANDBOX_NOT_FOUND and AMBIGUOUS_ID.
+   * Finds a container by its id, its name, or a unique beginning of its id. Throws CONTAINER_NOT_FOUND and AMBIGUOUS_ID.
    */
   find(reference: string): ContainerRecord {
     const id = this.#names.get(reference) ?? findByPrefix(this.#records.keys(), reference);
     const record = id === undefined ? undefined : this.#records.get(id);
     if (record !== undefined) return record;
     const advice = this.#adviceFor(reference);
-    throw new WeftError("SANDBOX_NOT_FOUND", `no such sandbox: ${reference}${advice ? `; ${advice}` : ""}`);
+    throw new WeftError("CONTAINER_NOT_FOUND", `no such sandbox: ${reference}${advice ? `; ${advice}` : ""}`);
   }
 
-  /** Returns the record of a container that existed before. Throws SANDBOX_NOT_FOUND if it has been removed since. */
+  /** Returns the record of a container that existed before. Throws CONTAINER_NOT_FOUND if it has been removed since. */
   require(id: Id): ContainerRecord {
     return this.#records.get(id) ?? this.find(id);
   }
@@ -101,14 +101,14 @@ export class ContainerRegistry {
     for (let number = 2; ; number++) if (!this.#isTaken(`${name}${number}`)) return `${name}${number}`;
   }
 
-  /** Reserves a name. Throws SANDBOX_EXISTS. */
+  /** Reserves a name. Throws CONTAINER_EXISTS. */
   claim(name: string, id: Id): void {
     const taken = sameName(this.#names.keys(), name);
     const user = taken === undefined ? undefined : this.#names.get(taken);
     if (user !== undefined) {
       const spelling = taken === name ? "" : `, as ${JSON.stringify(taken)}`;
       throw new WeftError(
-        "SANDBOX_EXISTS",
+        "CONTAINER_EXISTS",
         `the sandbox name ${JSON.stringify(name)} is already in use by sandbox ${shortId(user)}${spelling}: remove that sandbox or choose another name`,
       );
     }

@@ -1,6 +1,6 @@
 import { existsSync, realpathSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
-import type { CommandConfig, EndpointConfig, Mount, SandboxCreate } from "../api/index.ts";
+import type { CommandConfig, ContainerCreate, EndpointConfig, Mount } from "../api/index.ts";
 import type { Network } from "../cnm/index.ts";
 import { compact, parseByteSize, WeftError } from "../core/index.ts";
 import {
@@ -29,7 +29,7 @@ export interface ContainerDefaults {
 }
 
 /** Returns the request with the configuration's values for missing fields. */
-export function withDefaults(request: SandboxCreate, config: ContainerDefaults): SandboxCreate {
+export function withDefaults(request: ContainerCreate, config: ContainerDefaults): ContainerCreate {
   const or = (own: readonly string[], fallback: readonly string[]) =>
     own.length > 0 ? [...own] : [...fallback];
   const options = config["log-opts"];
@@ -53,17 +53,17 @@ function numberOf(text: string | undefined): number | undefined {
 /** The network of a sandbox: its own, the host's, none except loopback, or that of another sandbox. */
 export type NetworkMode =
   | { readonly mode: "own" | "host" | "none" }
-  | { readonly mode: "shared"; readonly sandbox: string };
+  | { readonly mode: "shared"; readonly container: string };
 
 /** Parses `host`, `none`, `container:NAME` or an empty text. Throws INVALID_OPTION. */
 export function parseNetworkMode(text: string): NetworkMode {
   if (text === "") return { mode: "own" };
   if (text === "host" || text === "none") return { mode: text };
-  const [, sandbox] = /^container:(.+)$/.exec(text) ?? [];
-  if (sandbox !== undefined) return { mode: "shared", sandbox };
+  const [, container] = /^container:(.+)$/.exec(text) ?? [];
+  if (container !== undefined) return { mode: "shared", container };
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid network mode ${JSON.stringify(text)}: it should be host, none or container:SANDBOX`,
+    `invalid network mode ${JSON.stringify(text)}: it should be host, none or container:CONTAINER`,
   );
 }
 
@@ -71,7 +71,7 @@ export function parseNetworkMode(text: string): NetworkMode {
 const defaultNetwork = "bridge";
 
 /** Returns the networks of a new container. Throws INVALID_OPTION for an invalid network mode. */
-export function initialNetworks({ NetworkMode, Networks }: SandboxCreate): readonly EndpointConfig[] {
+export function initialNetworks({ NetworkMode, Networks }: ContainerCreate): readonly EndpointConfig[] {
   const { mode } = parseNetworkMode(NetworkMode);
   if (mode === "host" || mode === "none") return [{ Network: mode }];
   if (mode === "shared") return [];
@@ -143,7 +143,7 @@ function checkMounts({ Mounts, Devices = [] }: CommandConfig): void {
 }
 
 /** Throws INVALID_OPTION if options contradict each other. */
-function checkCombination(config: SandboxCreate): void {
+function checkCombination(config: ContainerCreate): void {
   const { NetworkMode, Networks, Netns, Command, AutoRemove, RestartPolicy } = config;
   const words = [
     Command?.Image !== undefined &&
@@ -181,7 +181,7 @@ function sharedNamespaceConflict({
   PublishAllPorts,
   ExposedPorts,
   Sysctls,
-}: SandboxCreate): string | undefined {
+}: ContainerCreate): string | undefined {
   if (Hostname !== "") return "conflicting options: hostname and the network mode";
   if (Dns.length + DnsSearch.length + DnsOptions.length > 0)
     return "conflicting options: dns and the network mode";
@@ -197,7 +197,7 @@ function sharedNamespaceConflict({
 }
 
 /** Returns the kind of namespaces that a container gets if it does not use those of another one. */
-export function namespacesOf({ NetworkMode, Netns, Command }: SandboxCreate): SandboxNamespaces {
+export function namespacesOf({ NetworkMode, Netns, Command }: ContainerCreate): SandboxNamespaces {
   const hostNetns = parseNetworkMode(NetworkMode).mode === "host";
   const isNew = !hostNetns && Netns === "";
   return {
@@ -210,7 +210,7 @@ export function namespacesOf({ NetworkMode, Netns, Command }: SandboxCreate): Sa
  * Checks the capabilities of a container that uses the namespaces of `owner`, which may be the container itself. Returns
  * a warning if some have no effect there. Throws INVALID_CAPABILITY.
  */
-export function checkCapabilities({ Command }: SandboxCreate, owner: SandboxCreate): string[] {
+export function checkCapabilities({ Command }: ContainerCreate, owner: ContainerCreate): string[] {
   if (Command === undefined) return [];
   const privileges = privilegesOf(Command);
   const idle = entersUserNamespace(privileges, namespacesOf(owner)) ? idleCapabilities(privileges) : [];
@@ -225,7 +225,7 @@ function privilegesOf({ CapAdd, CapDrop, Privileged }: CommandConfig): Privilege
 }
 
 /** Returns warnings about options that do not have the full effect that a user may expect. */
-export function warningsFor(config: SandboxCreate, networks: readonly Network[]): string[] {
+export function warningsFor(config: ContainerCreate, networks: readonly Network[]): string[] {
   const etc = config.Command?.Mounts.find(
     ({ Type, Target }) => Type === "bind" && resolve(Target) === "/etc",
   );
@@ -242,7 +242,7 @@ export function warningsFor(config: SandboxCreate, networks: readonly Network[])
 
 /** Returns a warning, in Docker's words, if no network of a new container can publish its ports. */
 function discardedPorts(
-  { Ports, PublishAllPorts, NetworkMode }: SandboxCreate,
+  { Ports, PublishAllPorts, NetworkMode }: ContainerCreate,
   networks: readonly Network[],
 ): string[] {
   const isAsked = Ports.length > 0 || PublishAllPorts;

@@ -1,11 +1,11 @@
 import { readFileSync } from "node:fs";
 import type {
-  Sandbox,
-  SandboxEndpoint,
-  SandboxProcess,
-  SandboxState,
-  SandboxStatus,
-  SandboxSummary,
+  Container,
+  ContainerEndpoint,
+  ContainerProcess,
+  ContainerState,
+  ContainerStatus,
+  ContainerSummary,
 } from "../api/index.ts";
 import type { EndpointRecord, Sandbox as ModelSandbox } from "../cnm/index.ts";
 import { addressPart, durationText, familyOf, type IpAddress, isIpv6, timeText } from "../core/index.ts";
@@ -19,22 +19,22 @@ export interface ContainerDetails {
   readonly model: ModelSandbox | undefined;
   /** False if the container uses the namespace of another one that was removed. */
   readonly hasNamespace: boolean;
-  readonly health?: SandboxState["Health"];
+  readonly health?: ContainerState["Health"];
   readonly networkName: (id: string) => string;
 }
 
 /** Returns the state of a container. */
-export function statusOf({ process, restarting, ending }: ContainerRecord): SandboxStatus {
+export function statusOf({ process, restarting, ending }: ContainerRecord): ContainerStatus {
   if (process !== undefined) return "running";
   if (restarting === true) return "restarting";
   return ending === undefined ? "created" : "exited";
 }
 
 /** Returns the description of a container. */
-export function sandboxView(
+export function containerView(
   { record, model, health, networkName }: ContainerDetails,
   logPath: string,
-): Sandbox {
+): Container {
   const endpoints = model?.endpoints() ?? [];
   return {
     Id: record.id,
@@ -54,7 +54,7 @@ export function sandboxView(
   };
 }
 
-function stateView(record: ContainerRecord): SandboxState {
+function stateView(record: ContainerRecord): ContainerState {
   const { process, ending, startedAt, restarts } = record;
   return {
     Status: statusOf(record),
@@ -69,7 +69,7 @@ function stateView(record: ContainerRecord): SandboxState {
 }
 
 /** Returns the description of an endpoint of a container. */
-export function endpointView(endpoint: EndpointRecord, sandbox: ContainerRecord): SandboxEndpoint {
+export function endpointView(endpoint: EndpointRecord, container: ContainerRecord): ContainerEndpoint {
   const { join } = endpoint;
   const gateways = join?.answer?.gateways ?? [];
   const four = addressOf(endpoint, 4);
@@ -88,7 +88,7 @@ export function endpointView(endpoint: EndpointRecord, sandbox: ContainerRecord)
     Interface: join?.ifname ?? "",
     Aliases: [...endpoint.aliases],
     DNSNames: [
-      ...new Set([sandbox.name, ...endpoint.aliases, sandbox.id.slice(0, 12), sandbox.config.Hostname]),
+      ...new Set([container.name, ...endpoint.aliases, container.id.slice(0, 12), container.config.Hostname]),
     ].filter((name) => name !== ""),
     GwPriority: join?.priority ?? 0,
     DriverOpts: { ...endpoint.options },
@@ -99,7 +99,7 @@ function prefixLength(address: string): number {
   return address === "" ? 0 : Number(address.slice(address.indexOf("/") + 1));
 }
 
-function portsView(bindings: readonly PortBinding[]): Sandbox["Ports"] {
+function portsView(bindings: readonly PortBinding[]): Container["Ports"] {
   const ports: Record<string, { HostIp: string; HostPort: string }[]> = {};
   for (const { protocol, port, hostAddress, hostPort } of bindings) {
     const key = `${port}/${protocol}`;
@@ -110,7 +110,7 @@ function portsView(bindings: readonly PortBinding[]): Sandbox["Ports"] {
 }
 
 /** Returns the entry of a container in a list. `now` is in ms since 1970. */
-export function summaryView(details: ContainerDetails, now: number): SandboxSummary {
+export function summaryView(details: ContainerDetails, now: number): ContainerSummary {
   const { record, model, networkName } = details;
   const endpoints = model?.endpoints().map((endpoint) => endpoint.record()) ?? [];
   const { Image = record.engineImage, Entrypoint = [], Args = [] } = record.config.Command ?? {};
@@ -185,7 +185,7 @@ function rowText(first: PortBinding, last: PortBinding): string {
 const ticksPerSecond = 100;
 
 /** Returns the description of a process for `weft top`, or undefined if it has ended. */
-export function processView(pid: number): SandboxProcess | undefined {
+export function processView(pid: number): ContainerProcess | undefined {
   try {
     const [stat, status, words] = ["stat", "status", "cmdline"].map((name) =>
       readFileSync(`/proc/${pid}/${name}`, "utf8"),

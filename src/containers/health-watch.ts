@@ -1,11 +1,11 @@
-import type { SandboxState } from "../api/index.ts";
+import type { ContainerState } from "../api/index.ts";
 import type { Clock, Id } from "../core/index.ts";
 import type { Container, Launcher } from "../runtime/index.ts";
 import { checkRunner } from "./container-exec.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import { Health, wholeCheck } from "./health.ts";
 
-type Status = NonNullable<SandboxState["Health"]>;
+type Status = NonNullable<ContainerState["Health"]>;
 
 /** Runs the health checks of containers. As with Docker, the result is only shown: an unhealthy container goes on. */
 export class HealthWatch {

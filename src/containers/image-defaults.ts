@@ -1,5 +1,5 @@
 import { resolve } from "node:path";
-import { Mount, type SandboxCreate } from "../api/index.ts";
+import { type ContainerCreate, Mount } from "../api/index.ts";
 import { compact, hostArchitecture, WeftError } from "../core/index.ts";
 import type { ImageRecord } from "../images/index.ts";
 
@@ -7,7 +7,7 @@ import type { ImageRecord } from "../images/index.ts";
  * Returns a request with the image's values for what it leaves out. The rules are Docker's (docs.docker.com/engine/containers/run,
  * "Overriding image defaults"). Throws INVALID_COMMAND if neither has a command.
  */
-export function withImage(request: SandboxCreate, { config: image }: ImageRecord): SandboxCreate {
+export function withImage(request: ContainerCreate, { config: image }: ImageRecord): ContainerCreate {
   const { Command, NetworkMode } = request;
   if (Command === undefined) return request;
   const Entrypoint = Command.Entrypoint ?? image.Entrypoint;

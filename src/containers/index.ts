@@ -14,9 +14,9 @@ export { checkCapabilities, checkRequest, namespacesOf } from "./container-reque
 export {
   addressOf,
   type ContainerDetails,
+  containerView,
   endpointView,
   processView,
-  sandboxView,
   statusOf,
   summaryView,
 } from "./container-view.ts";

@@ -118,19 +118,19 @@ export class OpenSandboxes {
 
   /**
    * Returns the network mode to record for a new container. `container:NAME` becomes `container:ID`, so that no later
-   * container with this name takes the place. Throws SANDBOX_NOT_FOUND.
+   * container with this name takes the place. Throws CONTAINER_NOT_FOUND.
    */
   recordedMode(mode: string): string {
     const network = parseNetworkMode(mode);
     if (network.mode !== "shared") return mode;
-    return `container:${this.ownerOf(this.#registry.find(network.sandbox)).id}`;
+    return `container:${this.ownerOf(this.#registry.find(network.container)).id}`;
   }
 
-  /** Returns the container whose namespace a container uses: itself, or another one. Throws SANDBOX_NOT_FOUND. */
+  /** Returns the container whose namespace a container uses: itself, or another one. Throws CONTAINER_NOT_FOUND. */
   ownerOf(record: ContainerRecord): ContainerRecord {
     const network = parseNetworkMode(record.config.NetworkMode);
     // This ends, because a container can only refer to containers that existed before it.
-    return network.mode === "shared" ? this.ownerOf(this.#registry.find(network.sandbox)) : record;
+    return network.mode === "shared" ? this.ownerOf(this.#registry.find(network.container)) : record;
   }
 
   #restoreGuest(record: ContainerRecord): void {
@@ -138,7 +138,7 @@ export class OpenSandboxes {
       const owner = this.ownerOf(record);
       if (owner !== record) this.#guests.set(record.id, owner.id);
     } catch (error) {
-      if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error; // the owner was removed by force
+      if (!isWeftError(error, "CONTAINER_NOT_FOUND")) throw error; // the owner was removed by force
     }
   }
 
@@ -146,7 +146,7 @@ export class OpenSandboxes {
     const sandbox = this.#open.get(owner.id);
     if (sandbox === undefined) {
       throw new WeftError(
-        "SANDBOX_NOT_RUNNING",
+        "CONTAINER_NOT_RUNNING",
         `cannot join the network namespace of sandbox ${owner.name}: it is not running`,
       );
     }
@@ -193,14 +193,14 @@ function sandboxOptions(
 }
 
 /** Returns a network of the sandbox `sandbox`. Throws NETWORK_NOT_FOUND if it was removed while the sandbox was stopped. */
-function existingNetwork(controller: Pick<Controller, "network">, name: string, sandbox: string) {
+function existingNetwork(controller: Pick<Controller, "network">, name: string, container: string) {
   try {
     return controller.network(name);
   } catch (error) {
     if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error;
     throw new WeftError(
       "NETWORK_NOT_FOUND",
-      `network ${name} not found: create it again, or run \`weft network disconnect ${name} ${sandbox}\``,
+      `network ${name} not found: create it again, or run \`weft network disconnect ${name} ${container}\``,
       { cause: error },
     );
   }

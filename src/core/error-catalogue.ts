@@ -54,7 +54,7 @@ export const errorCatalogue = {
     "InvalidParameter",
     "Every predefined address pool is in use, by networks or by the host itself. The message names the host's subnets. Choose a subnet, or add others to `default-address-pools` in the configuration.",
   ),
-  NO_ROOT: entry(
+  ROOT_REQUIRED: entry(
     "Forbidden",
     "The program must run as root, with the capabilities CAP_NET_ADMIN and CAP_SYS_ADMIN.",
   ),
@@ -119,16 +119,21 @@ export const errorCatalogue = {
   ENDPOINT_NOT_JOINED: entry("InvalidParameter", "The endpoint is not in a sandbox."),
   SANDBOX_NOT_FOUND: entry("NotFound", "There is no sandbox with this name or id."),
   SANDBOX_EXISTS: entry("Conflict", "A sandbox for this container already exists."),
-  SANDBOX_RUNNING: entry("Conflict", "The sandbox's command is running. Stop it first."),
-  SANDBOX_NOT_RUNNING: entry("Conflict", "The sandbox's command is not running."),
-  NO_OUTPUT: entry("NotFound", "The sandbox has no log, because its command has not run yet."),
+  CONTAINER_NOT_FOUND: entry("NotFound", "No container has this name or ID."),
+  CONTAINER_EXISTS: entry("Conflict", "Another container already uses this name or network namespace."),
+  CONTAINER_RUNNING: entry("Conflict", "The sandbox's command is running. Stop it first."),
+  CONTAINER_NOT_RUNNING: entry("Conflict", "The sandbox's command is not running."),
+  NO_LOGS: entry("NotFound", "The sandbox has no log, because its command has not run yet."),
   NO_COMMAND: entry("Conflict", "The sandbox was created without a command."),
   INTERFACE_NAME_IN_USE: entry("Conflict", "The sandbox already has an interface with this name."),
   DRIVER_NOT_FOUND: entry(
     "NotFound",
     "There is no driver with this name, and no plugin. The message lists the drivers, and the places of plugins.",
   ),
-  DRIVER_ANSWER: entry("Internal", "A driver returned an answer that the driver contract does not allow."),
+  INVALID_DRIVER_RESPONSE: entry(
+    "Internal",
+    "A driver returned an answer that the driver contract does not allow.",
+  ),
   PLUGIN_UNREACHABLE: entry(
     "Unavailable",
     "The plugin of a network does not run, or did not answer in time. Start it, and repeat the command. weft repeats deletions itself.",
@@ -214,7 +219,7 @@ export const errorCatalogue = {
     "InvalidParameter",
     "The text is not a complete join token, or a newer weft has made it. Copy the token again, or update weft.",
   ),
-  JOIN_TOKEN_REFUSED: entry(
+  JOIN_TOKEN_REJECTED: entry(
     "Forbidden",
     "The join token is unknown, revoked, expired or already used. Get a new one from a manager.",
   ),
@@ -224,7 +229,7 @@ export const errorCatalogue = {
     "Unavailable",
     "A registry or an archive does not give the image, or the image is damaged. The message says why.",
   ),
-  LOGIN_REFUSED: entry("Forbidden", "The registry does not answer, or refuses this name and password."),
+  LOGIN_FAILED: entry("Forbidden", "The registry does not answer, or refuses this name and password."),
   VOLUME_NOT_FOUND: entry("NotFound", "The host has no volume with this name."),
   VOLUME_EXISTS: entry("Conflict", "The host has a volume with this name and other options."),
   VOLUME_IN_USE: entry("Conflict", "A sandbox has this volume. Remove the sandbox first."),
@@ -234,7 +239,7 @@ export const errorCatalogue = {
   ),
   VOLUME_UNAVAILABLE: entry("Unavailable", "The kernel cannot mount the volume. Check its options."),
   POLICY_NOT_FOUND: entry("NotFound", "Neither this host nor its cluster has a policy with this name."),
-  POLICY_REFUSED: entry(
+  POLICY_REJECTED: entry(
     "Conflict",
     "A policy cannot hold on its network, or a change would break a test. `details.problems` lists all reasons.",
   ),
@@ -250,7 +255,7 @@ export const errorCatalogue = {
     "Unavailable",
     "No manager of a cluster answers at this address, or not in time. The message says why.",
   ),
-  CERTIFICATE_REFUSED: entry(
+  CERTIFICATE_REJECTED: entry(
     "Forbidden",
     "The other machine has no certificate of this cluster, or it has expired. The message says which.",
   ),
@@ -271,12 +276,12 @@ export const errorCatalogue = {
     "Unavailable",
     "The manager reaches no majority of the managers, so the cluster takes no changes. `weft doctor` says what to do.",
   ),
-  NODE_SILENT: entry(
+  NODE_UNREACHABLE: entry(
     "Unavailable",
     "A node does not answer a question, or only a manager can ask it. The message says which.",
   ),
-  NOT_ASKED: entry("Forbidden", "A node opens a connection for which the manager does not wait."),
-  KEYS_CHANGING: entry("Conflict", "The cluster is replacing its keys already. Try again later."),
+  UNEXPECTED_CONNECTION: entry("Forbidden", "A node opens a connection for which the manager does not wait."),
+  KEY_ROTATION_IN_PROGRESS: entry("Conflict", "The cluster is replacing its keys already. Try again later."),
   TASK_NOT_FOUND: entry("NotFound", "No task of a service has this name or id."),
   TASK_NOT_RUNNING: entry("Conflict", "The task does not run, or the service has no task that runs."),
   CONNECTION_FAILED: entry(
@@ -306,7 +311,7 @@ export const errorCatalogue = {
   ),
   LAB_EXISTS: entry("Conflict", "There is a lab already. Remove it first, or use another directory."),
   LAB_NOT_FOUND: entry("NotFound", "There is no lab, or it has no node with this name."),
-  LAB_ENDED: entry(
+  LAB_STOPPED: entry(
     "Conflict",
     "The machine has restarted, which ended the lab's nodes. Remove the lab and create a new one.",
   ),
@@ -361,11 +366,11 @@ export const errorCatalogue = {
     "Unavailable",
     "The command `weft node add` cannot install or start weft on a host. Remove the cause, and run the command again.",
   ),
-  ANSWER_LOST: entry(
+  RESPONSE_LOST: entry(
     "Unavailable",
     "The connection ended before the answer. The operation may or may not have been carried out.",
   ),
-  BAD_ANSWER: entry(
+  INVALID_RESPONSE: entry(
     "Internal",
     "The client cannot read the daemon's answer. The daemon may have another version.",
   ),
@@ -374,7 +379,7 @@ export const errorCatalogue = {
     "InvalidParameter",
     "The daemon's configuration file has an unknown key or an invalid value.",
   ),
-  FOLDER_NOT_OWN: entry(
+  DIRECTORY_NOT_OWNED: entry(
     "Forbidden",
     "weft does not remove the folder, because it contains files of other programs.",
   ),

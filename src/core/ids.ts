@@ -49,7 +49,7 @@ const digitsToDelete = 4;
 
 const notFound = {
   network: "NETWORK_NOT_FOUND",
-  sandbox: "SANDBOX_NOT_FOUND",
+  container: "CONTAINER_NOT_FOUND",
   service: "SERVICE_NOT_FOUND",
   secret: "SECRET_NOT_FOUND",
   config: "SECRET_NOT_FOUND",

@@ -32,7 +32,7 @@ export async function openContainers(surroundings: ContainerSurroundings, undo: 
   const { root, controller, registry, docker, discovery, events, config, clock, random, jobs, log } =
     surroundings;
   const onError = (what: string, error: unknown) =>
-    log.error({ component: "sandboxes", what, err: error }, "failed");
+    log.error({ component: "containers", what, err: error }, "failed");
   const launcher = new Launcher({ root, onLogError: (error) => onError("rotate a log", error) });
   undo.push(() => launcher.close());
   const health = new HealthWatch(launcher, clock);

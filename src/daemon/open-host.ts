@@ -194,7 +194,7 @@ async function open(
   );
   undo.push(() => controller.close());
   undo.push(() => ending.abort()); // the controller would wait for plugins that hang
-  const registry = new ContainerRegistry(controller.own("sandboxes"), (name) => whereTasksRun(node, name));
+  const registry = new ContainerRegistry(controller.own("containers"), (name) => whereTasksRun(node, name));
   // After the cluster has heard of the shutdown, and while the commands can still look up names.
   undo.push(() => (options.isShuttingDown?.() === true ? endAllCommands(root, registry) : undefined));
   const following = new AbortController();
@@ -310,7 +310,7 @@ async function open(
     executors,
     secretFiles: new SecretFiles(realRoot),
     addressesOf: (selector) => controller.selectedAddresses(selector),
-    onRun: ({ name, sandbox }, pid) => discovery.renewIn(name, pid, sandbox.Command.Mounts),
+    onRun: ({ name, container }, pid) => discovery.renewIn(name, pid, container.Command.Mounts),
     clock,
     jobs,
   });

@@ -19,7 +19,7 @@ const stopTimeoutMs = 90_000;
 
 /**
  * Removes all containers, images and networks, restores the host settings that weft changed, and deletes both
- * directories. Returns the path of the volumes that were kept, if any. Throws CONTROLLER_RUNNING, FOLDER_NOT_OWN and
+ * directories. Returns the path of the volumes that were kept, if any. Throws CONTROLLER_RUNNING, DIRECTORY_NOT_OWNED and
  * CLUSTER_IN_USE before removing anything. After any other error, the store is kept so that the purge can be retried.
  */
 export async function purgeHost(folders: Folders, options: PurgeOptions): Promise<string | undefined> {
@@ -34,7 +34,7 @@ export async function purgeHost(folders: Folders, options: PurgeOptions): Promis
         "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
       );
     const engines = await service.engines.engines();
-    await options.confirm(await networkLossWarnings(engines, service.host.sandboxes({}, { all: true })));
+    await options.confirm(await networkLossWarnings(engines, service.host.containers({}, { all: true })));
     // Podman's network plugin calls the API to disconnect a container.
     const listen = { socketPath: socketPath(folders.run) };
     const server = await serveHttp(service, { listen, group: config.group, log });

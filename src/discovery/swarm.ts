@@ -112,7 +112,7 @@ function serviceOf(
   { id, version, created, updated, spec }: ServiceRecord,
   VirtualIPs: readonly { readonly NetworkID: string; readonly Addr: string }[],
 ) {
-  const { Name, Labels, Mode, Replicas, EndpointMode, Ports, Sandbox } = spec;
+  const { Name, Labels, Mode, Replicas, EndpointMode, Ports, Container } = spec;
   const EndpointSpec = { Mode: EndpointMode, Ports: Ports.map(portOf) };
   return {
     ID: id,
@@ -123,7 +123,7 @@ function serviceOf(
       Name,
       Labels,
       Mode: Mode === "global" ? { Global: {} } : { Replicated: { Replicas } },
-      TaskTemplate: { ContainerSpec: containerOf(Sandbox) },
+      TaskTemplate: { ContainerSpec: containerOf(Container) },
       EndpointSpec,
     },
     Endpoint: { Spec: EndpointSpec, Ports: EndpointSpec.Ports, VirtualIPs },
@@ -144,11 +144,11 @@ function taskOf(task: FilledTask, NodeID: string, { spec }: ServiceRecord) {
       Timestamp: timeText(task.status.changed),
       PortStatus: { Ports: task.ports.map(portOf) },
     },
-    Spec: { ContainerSpec: containerOf(task.sandbox) },
+    Spec: { ContainerSpec: containerOf(task.container) },
   };
 }
 
-function containerOf({ Command, Hostname, Labels }: FilledTask["sandbox"]) {
+function containerOf({ Command, Hostname, Labels }: FilledTask["container"]) {
   return { Image: Command.Image ?? "", Hostname, Labels };
 }
 

@@ -79,7 +79,10 @@ export abstract class ImperativeDriver implements Driver {
   ): readonly Wanted[] {
     const { netns, ifname } = join;
     if (answer.link === undefined)
-      throw new WeftError("DRIVER_ANSWER", `driver ${this.name} named no link for endpoint ${endpoint.name}`);
+      throw new WeftError(
+        "INVALID_DRIVER_RESPONSE",
+        `driver ${this.name} named no link for endpoint ${endpoint.name}`,
+      );
     const objects: KernelObject[] = [
       {
         kind: "link",

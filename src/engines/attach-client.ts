@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import type { AttachInput, EndpointConfig, SandboxEndpoint } from "../api/index.ts";
+import type { AttachInput, ContainerEndpoint, EndpointConfig } from "../api/index.ts";
 
 /** One connection of an engine's container to a network. */
 export interface Attachment {
@@ -33,7 +33,7 @@ export interface EndpointAddress {
 }
 
 /** Returns the addresses of an endpoint. */
-export function addressesOf(endpoint: SandboxEndpoint): readonly EndpointAddress[] {
+export function addressesOf(endpoint: ContainerEndpoint): readonly EndpointAddress[] {
   const { IPAddress, IPPrefixLen, Gateway } = endpoint;
   const { GlobalIPv6Address, GlobalIPv6PrefixLen, IPv6Gateway } = endpoint;
   return [

@@ -1,4 +1,4 @@
-import { type Attach, containerLabel, SandboxCreate } from "../api/index.ts";
+import { type Attach, ContainerCreate, containerLabel } from "../api/index.ts";
 import type { Controller, Endpoint, EndpointRecord } from "../cnm/index.ts";
 import type {
   ContainerManager,
@@ -38,22 +38,22 @@ export class Attachments {
       let record = this.#recordOf(Container);
       // After a reboot, engines use the id again without having removed the container.
       if (record !== undefined && record.config.Netns !== config.Netns) {
-        await manager.removeSandbox(record.id, { force: true });
+        await manager.removeContainer(record.id, { force: true });
         record = undefined;
       }
       if (record === undefined) {
         const Labels = { ...config.Labels, [containerLabel]: Container };
-        const request = SandboxCreate.parse({ ...config, Labels, Networks: [Endpoint] });
+        const request = ContainerCreate.parse({ ...config, Labels, Networks: [Endpoint] });
         const awaitsLabels = handover !== undefined || isPodmans(config.Netns);
         record = registry.find(
-          (await manager.createSandbox(request, { start: false, handover, awaitsLabels })).Id,
+          (await manager.createContainer(request, { start: false, handover, awaitsLabels })).Id,
         );
       } else {
         const published = this.portsOf(Container);
         if (published !== undefined) refuseLatePorts(published, config.Ports);
         else if (config.Ports.length > 0) await manager.describe(record.id, { ports: config.Ports });
         const { Network, ...options } = Endpoint;
-        await networks.connect(Network, { ...options, Sandbox: record.id }, handover);
+        await networks.connect(Network, { ...options, Container: record.id }, handover);
       }
       const network = controller.network(Endpoint.Network);
       const endpoint = this.#endpointsOf(record).find(({ networkId }) => networkId === network.id);
@@ -74,9 +74,9 @@ export class Attachments {
       const endpoints = this.#endpointsOf(record);
       const meant = endpoints.find((endpoint) => isMeant(endpoint.record()));
       if (endpoints.every((endpoint) => endpoint === meant))
-        await manager.removeSandbox(record.id, { force: true }).catch(unlessRemoved);
+        await manager.removeContainer(record.id, { force: true }).catch(unlessRemoved);
       else if (meant !== undefined)
-        await networks.disconnect(meant.networkId, { Sandbox: record.id, Force: true });
+        await networks.disconnect(meant.networkId, { Container: record.id, Force: true });
     });
   }
 
@@ -96,7 +96,8 @@ export class Attachments {
       try {
         await manager.describe(record.id, { ...description, labels });
       } catch (error) {
-        if (!isWeftError(error, "SANDBOX_EXISTS")) return unlessRemoved(error);
+        if (!isWeftError(error, "CONTAINER_EXISTS") && !isWeftError(error, "SANDBOX_EXISTS"))
+          return unlessRemoved(error);
         await manager.describe(record.id, {
           ...description,
           labels,
@@ -143,5 +144,5 @@ function refuseLatePorts(published: readonly string[], ports: readonly string[])
 
 /** A user may remove the sandbox at any time, by `weft rm`. */
 function unlessRemoved(error: unknown): void {
-  if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
+  if (!isWeftError(error, "CONTAINER_NOT_FOUND") && !isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
 }

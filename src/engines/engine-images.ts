@@ -1,7 +1,7 @@
 // What an engine does with registries. It has its own mirrors and certificates, so a node with an engine needs no skopeo.
 
 import { z } from "zod";
-import type { Login } from "../api/index.ts";
+import type { AuthConfig } from "../api/index.ts";
 import { isWeftError, WeftError } from "../core/index.ts";
 import { findLogin, hub, parseImageName } from "../images/index.ts";
 import type { EngineApi } from "./engine-api.ts";
@@ -10,7 +10,7 @@ import type { EngineApi } from "./engine-api.ts";
 export async function pullImage(
   api: EngineApi,
   image: string,
-  login: Login | undefined,
+  login: AuthConfig | undefined,
   signal: AbortSignal,
 ): Promise<void> {
   const { registry, digest } = parseImageName(image);
@@ -41,7 +41,7 @@ const Distribution = z.object({
 export async function digestByDocker(
   api: EngineApi,
   image: string,
-  login: Login | undefined,
+  login: AuthConfig | undefined,
   signal: AbortSignal,
 ): Promise<string> {
   const found = await withLogin(api, image, login).find(`/distribution/${image}/json`, Distribution, signal);
@@ -49,7 +49,7 @@ export async function digestByDocker(
   return found.Descriptor.digest;
 }
 
-function withLogin(api: EngineApi, image: string, given: Login | undefined): EngineApi {
+function withLogin(api: EngineApi, image: string, given: AuthConfig | undefined): EngineApi {
   const login = given ?? findLogin(parseImageName(image), process.env);
   if (login === undefined) return api;
   const serveraddress = login.Registry === hub ? "https://index.docker.io/v1/" : login.Registry;

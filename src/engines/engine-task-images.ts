@@ -1,5 +1,5 @@
 import { z } from "zod";
-import type { Login } from "../api/index.ts";
+import type { AuthConfig } from "../api/index.ts";
 import { canonicalName, type UnusedImage } from "../images/index.ts";
 import { arrayOf, recordOf, type Store, Table } from "../store/index.ts";
 import type { EngineApi } from "./engine-api.ts";
@@ -32,7 +32,7 @@ export class EngineTaskImages {
   }
 
   /** Pulls an image unless the engine has it. */
-  async pull(name: string, login: Login | undefined, signal: AbortSignal): Promise<void> {
+  async pull(name: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void> {
     if ((await this.#inspect(name)) !== undefined) return;
     const existing = await this.#api.get("/images/json?all=1", ImageList);
     await pullImage(this.#api, name, login, signal);

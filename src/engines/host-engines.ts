@@ -2,13 +2,13 @@ import { existsSync } from "node:fs";
 import { z } from "zod";
 import type {
   Attach,
+  ContainerEndpoint,
   Detach,
   Engine,
   EngineAdd,
   EngineChanges,
   EngineName,
   EngineOperations,
-  SandboxEndpoint,
 } from "../api/index.ts";
 import { containerLabel } from "../api/index.ts";
 import type { EngineFolders } from "../cnm/index.ts";
@@ -201,7 +201,7 @@ export class HostEngines implements EngineOperations {
     return removePodmanFiles(this.#root);
   }
 
-  async attachContainer(request: Attach): Promise<SandboxEndpoint> {
+  async createAttachment(request: Attach): Promise<ContainerEndpoint> {
     const { attachments, registry } = this.#init;
     const endpoint = (await attachments.attach(request)).record();
     void this.#describePodmans(request); // Podman answers only after the start, and the start waits for this answer
@@ -229,7 +229,7 @@ export class HostEngines implements EngineOperations {
       await this.#describePodmans({ ...config, Name, Container: config.Labels[containerLabel] ?? "" });
   }
 
-  detachContainer({ Container, Interface }: Detach): Promise<void> {
+  removeAttachment({ Container, Interface }: Detach): Promise<void> {
     return this.#init.attachments.detach(Container, ({ join }) => join?.ifname === Interface);
   }
 

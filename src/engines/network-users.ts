@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { z } from "zod";
-import type { Engine, SandboxSummary } from "../api/index.ts";
+import type { ContainerSummary, Engine } from "../api/index.ts";
 import { messageOf, runAll, taskLabel } from "../core/index.ts";
 import { EngineApi } from "./engine-api.ts";
 
@@ -39,10 +39,10 @@ async function networkUsers(engine: EngineAddress) {
 /** Returns a warning for each of the user's own engine containers that a purge would disconnect. */
 export async function networkLossWarnings(
   engines: readonly EngineAddress[],
-  sandboxes: readonly Pick<SandboxSummary, "Engine" | "Name" | "Labels" | "Networks">[],
+  summaries: readonly Pick<ContainerSummary, "Engine" | "Name" | "Labels" | "Networks">[],
 ): Promise<readonly string[]> {
   const warnings = new Set<string>();
-  const containers = [...sandboxes];
+  const containers = [...summaries];
   // Only the engine knows about its stopped containers.
   for (const engine of engines) {
     try {

@@ -1,6 +1,8 @@
 import { z } from "zod";
 import {
   type CaptureQuery,
+  ContainerStats,
+  ContainerSummary,
   Engine,
   type Event,
   type EventQuery,
@@ -10,8 +12,6 @@ import {
   type HostOperations,
   type NodeList,
   type NodePing,
-  SandboxStats,
-  SandboxSummary,
   type Trace,
   type TraceRequest,
 } from "../api/index.ts";
@@ -33,7 +33,7 @@ import { traceConnection } from "./trace/trace.ts";
 /** The parts of a daemon that {@link HostExplain} uses. */
 export interface HostExplainInit extends TraceParts {
   readonly registry: ContainerRegistry;
-  readonly host: Pick<HostOperations, "doctor" | "sandboxes">;
+  readonly host: Pick<HostOperations, "doctor" | "containers">;
   readonly engines: () => Promise<readonly Engine[]>;
   readonly events: EventLog;
   readonly prober: NodeProber;
@@ -41,11 +41,11 @@ export interface HostExplainInit extends TraceParts {
 
 const doctorQuestion = question({ name: "doctor", body: z.null(), item: Finding });
 const enginesQuestion = question({ name: "engines", body: z.null(), item: Engine });
-const statsQuestion = question({ name: "stats", body: z.null(), item: SandboxStats });
-const sandboxesQuestion = question({
-  name: "sandboxes",
+const statsQuestion = question({ name: "stats", body: z.null(), item: ContainerStats });
+const containersQuestion = question({
+  name: "containers",
   body: z.object({ filters: Filters, all: z.boolean() }),
-  item: SandboxSummary,
+  item: ContainerSummary,
 });
 
 /** How long a node may take for a list, and for its checks, in ms. */
@@ -65,8 +65,8 @@ export class HostExplain implements ExplainOperations {
     node.questions.answer(doctorQuestion, () => host.doctor());
     node.questions.answer(enginesQuestion, () => init.engines());
     node.questions.answer(statsQuestion, () => this.stats());
-    node.questions.answer(sandboxesQuestion, ({ filters, all }) =>
-      host.sandboxes(filters, { all }).map(limitedSummary),
+    node.questions.answer(containersQuestion, ({ filters, all }) =>
+      host.containers(filters, { all }).map(limitedSummary),
     );
   }
 
@@ -78,7 +78,7 @@ export class HostExplain implements ExplainOperations {
   capture(reference: string, query: CaptureQuery): AsyncIterable<Uint8Array> {
     const { id, name } = this.#init.registry.find(reference);
     const sandbox = this.#init.controller.sandboxes().find((one) => one.id === id);
-    if (sandbox === undefined) throw new WeftError("SANDBOX_NOT_RUNNING", `sandbox ${name} is not running`);
+    if (sandbox === undefined) throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} is not running`);
     return capture(this.#init, sandbox, query);
   }
 
@@ -86,7 +86,7 @@ export class HostExplain implements ExplainOperations {
     return this.#init.node.isManager ? clusterEvents(this.#init, query) : this.#init.events.follow(query);
   }
 
-  stats(): Promise<readonly SandboxStats[]> {
+  stats(): Promise<readonly ContainerStats[]> {
     return containerStats(this.#init);
   }
 
@@ -111,16 +111,16 @@ export class HostExplain implements ExplainOperations {
     return this.#askAll(enginesQuestion, null, withinMs.list);
   }
 
-  clusterStats(): Promise<readonly NodeList<SandboxStats>[]> {
+  clusterStats(): Promise<readonly NodeList<ContainerStats>[]> {
     return this.#askAll(statsQuestion, null, withinMs.list);
   }
 
-  clusterSandboxes(
+  clusterContainers(
     filters: Filters,
     { all }: { readonly all: boolean },
-  ): Promise<readonly NodeList<SandboxSummary>[]> {
-    this.#init.host.sandboxes(filters, { all }); // refuses a wrong filter once, and not for each node
-    return this.#askAll(sandboxesQuestion, { filters, all }, withinMs.list);
+  ): Promise<readonly NodeList<ContainerSummary>[]> {
+    this.#init.host.containers(filters, { all }); // refuses a wrong filter once, and not for each node
+    return this.#askAll(containersQuestion, { filters, all }, withinMs.list);
   }
 
   async #askAll<Body, Item>(

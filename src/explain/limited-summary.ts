@@ -1,4 +1,4 @@
-import type { SandboxSummary } from "../api/index.ts";
+import type { ContainerSummary } from "../api/index.ts";
 
 /** In characters. */
 const most = { command: 4000, labels: 16_000 } as const;
@@ -10,7 +10,7 @@ const omittedLabel = "weft.omitted-labels";
  * Cuts a huge command, and leaves out the labels that find no room. An image chooses both, and a manager refuses a node's whole answer if one item
  * is too large.
  */
-export function limitedSummary(summary: SandboxSummary): SandboxSummary {
+export function limitedSummary(summary: ContainerSummary): ContainerSummary {
   const { Command, Labels } = summary;
   const labels = Object.entries(Labels);
   const kept: typeof labels = [];

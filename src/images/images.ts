@@ -3,6 +3,7 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import {
+  type AuthConfig,
   type Filters,
   filterBy,
   hasLabel,
@@ -12,7 +13,6 @@ import {
   type ImageOperations,
   type ImagePull,
   type ImageRemoval,
-  type Login,
   type PullProgress,
   parseFlag,
 } from "../api/index.ts";
@@ -134,7 +134,7 @@ export class Images implements ImageOperations {
 
   /** Makes sure that the host has an image. Throws IMAGE_UNAVAILABLE, INVALID_NAME, RUNTIME_MISSING, and the reason of `signal`. */
   async pull(
-    { Name, Login, IfMissing, isForTask }: ImagePull & { readonly isForTask?: true },
+    { Name, AuthConfig, IfMissing, isForTask }: ImagePull & { readonly isForTask?: true },
     signal: AbortSignal,
     onStep: OnStep = () => {},
   ) {
@@ -151,14 +151,14 @@ export class Images implements ImageOperations {
         const dockerId = asksDocker ? (await docker.find(Name))?.id : undefined;
         if (dockerId !== undefined && dockerId !== image?.dockerId)
           return this.#copyFromDocker(name, dockerId, signal, onStep);
-        return image ?? this.#fetch(name, Login, signal, onStep, isForTask && Name);
+        return image ?? this.#fetch(name, AuthConfig, signal, onStep, isForTask && Name);
       }),
     );
   }
 
   #fetch(
     name: ImageName,
-    login: Login | undefined,
+    login: AuthConfig | undefined,
     signal: AbortSignal,
     onStep: OnStep,
     pulledAs: string | undefined,
@@ -193,7 +193,7 @@ export class Images implements ImageOperations {
   }
 
   /** Returns the digest that a name has at its registry. Throws IMAGE_UNAVAILABLE, RUNTIME_MISSING, and the reason of `signal`. */
-  digestOf(name: ImageName, login: Login | undefined, signal: AbortSignal): Promise<string> {
+  digestOf(name: ImageName, login: AuthConfig | undefined, signal: AbortSignal): Promise<string> {
     return this.#registries.locate(name, login, signal, async (digest) => digest);
   }
 
@@ -275,8 +275,8 @@ export class Images implements ImageOperations {
       .map(({ id, names }) => ({ id, names, remove: () => this.#changes.remove(() => remove(id)) }));
   }
 
-  checkLogin(login: Login, signal: AbortSignal): Promise<void> {
-    return this.#registries.checkLogin(login, signal);
+  checkAuth(login: AuthConfig, signal: AbortSignal): Promise<void> {
+    return this.#registries.checkAuth(login, signal);
   }
 
   #put(image: ImageRecord, names: readonly string[], pulledAs?: string): Promise<ImageRecord> {

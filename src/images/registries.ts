@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { isIP } from "node:net";
-import type { Login } from "../api/index.ts";
+import type { AuthConfig } from "../api/index.ts";
 import {
   contains,
   isLoopback,
@@ -28,7 +28,7 @@ export interface ImageSource {
   readonly archive?: string;
   /** Whether the registry may speak plain HTTP, or have any certificate. */
   readonly isInsecure?: boolean;
-  readonly login?: Login | undefined;
+  readonly login?: AuthConfig | undefined;
 }
 
 /** What users should do about some of skopeo's messages. */
@@ -70,7 +70,7 @@ export class Registries {
    */
   async locate<T>(
     name: ImageName,
-    login: Login | undefined,
+    login: AuthConfig | undefined,
     signal: AbortSignal,
     use: (digest: string, source: ImageSource) => Promise<T>,
   ): Promise<T> {
@@ -106,8 +106,8 @@ export class Registries {
     });
   }
 
-  /** Throws LOGIN_REFUSED. */
-  async checkLogin({ Registry, Username, Password }: Login, signal: AbortSignal): Promise<void> {
+  /** Throws LOGIN_FAILED. */
+  async checkAuth({ Registry, Username, Password }: AuthConfig, signal: AbortSignal): Promise<void> {
     const options = [
       ...tlsOptions("", this.#isInsecure(Registry)),
       `--username=${Username}`,
@@ -123,7 +123,7 @@ export class Registries {
     } catch (cause) {
       if (!isWeftError(cause, "IMAGE_UNAVAILABLE")) throw cause;
       const message = /invalid username/.test(cause.message) ? cause.message : withRemedy(cause, Registry);
-      throw new WeftError("LOGIN_REFUSED", `cannot log in to ${Registry}: ${message}`, { cause });
+      throw new WeftError("LOGIN_FAILED", `cannot log in to ${Registry}: ${message}`, { cause });
     }
   }
 

@@ -3,14 +3,14 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
-import type { Login } from "../api/index.ts";
+import type { AuthConfig } from "../api/index.ts";
 import { type Clock, WeftError } from "../core/index.ts";
 import { ConfinedProcess, findProgram, loggedMessage } from "../runtime/index.ts";
 
 /** One run of skopeo(1). */
 export interface SkopeoCall {
   readonly args: readonly string[];
-  readonly login?: Login | undefined;
+  readonly login?: AuthConfig | undefined;
   readonly input?: string;
   /** An archive on the host, which skopeo can read at `confinedInput`. */
   readonly archive?: string | undefined;
@@ -131,7 +131,7 @@ export class Skopeo {
   }
 
   /** Returns a new folder for one call, with its credentials. */
-  #prepare(login: Login | undefined): string {
+  #prepare(login: AuthConfig | undefined): string {
     mkdirSync(join(this.#memory, "state"), { recursive: true, mode: 0o700 });
     // containers-storage.conf(5). The host's own file may name another driver, or further stores.
     const settings = [

@@ -127,7 +127,7 @@ function readGateway({ driver, lease }: Draft, text: string): InterfaceAddress {
   } catch (error) {
     if (!isWeftError(error)) throw error;
     const message = `ipam driver ${driver.name} gave pool ${lease.pool} an invalid gateway: ${error.message}`;
-    throw new WeftError("DRIVER_ANSWER", message, { cause: error });
+    throw new WeftError("INVALID_DRIVER_RESPONSE", message, { cause: error });
   }
 }
 
@@ -191,7 +191,7 @@ function explained(what: string, error: unknown): WeftError {
  *
  * The builtin driver avoids these prefixes itself. The plugin protocol cannot carry them, so a plugin is asked again
  * until its pool fits. The overlapping pools are released only then, because the plugin could return them again. Throws
- * DRIVER_ANSWER after {@link maxPoolAttempts} overlapping pools.
+ * INVALID_DRIVER_RESPONSE after {@link maxPoolAttempts} overlapping pools.
  */
 async function requestPool(
   driver: IpamDriver,
@@ -211,7 +211,7 @@ async function requestPool(
       unfit.push(lease);
       if (unfit.length === maxPoolAttempts) {
         const message = `ipam driver ${driver.name} gave ${maxPoolAttempts} pools that overlap networks of the host`;
-        throw new WeftError("DRIVER_ANSWER", message);
+        throw new WeftError("INVALID_DRIVER_RESPONSE", message);
       }
       lease = await driver.requestPool(wanted, signal);
     }

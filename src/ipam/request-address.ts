@@ -3,7 +3,7 @@ import type { AddressRequest, IpamDriver, PoolLease } from "./ipam-driver.ts";
 
 /**
  * Requests an address of a pool. Returns undefined if the driver gives no addresses. Throws the driver's errors, and
- * DRIVER_ANSWER for an address that was not asked for or is outside the pool. The driver gets such an address back.
+ * INVALID_DRIVER_RESPONSE for an address that was not asked for or is outside the pool. The driver gets such an address back.
  */
 export async function requestAddress(
   driver: IpamDriver,
@@ -17,7 +17,7 @@ export async function requestAddress(
   if (contains(pool, given) && (request.address === undefined || request.address === given)) return address;
   await driver.releaseAddress(poolId, given).catch(() => {}); // the driver may not even know it
   throw new WeftError(
-    "DRIVER_ANSWER",
+    "INVALID_DRIVER_RESPONSE",
     `IPAM driver ${driver.name} gave address ${address}, where it should be ${request.address ?? "one"} of pool ${pool}`,
   );
 }

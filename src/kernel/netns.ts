@@ -230,18 +230,21 @@ export function isMountPoint(path: string): boolean {
 const requiredCapabilities = { CAP_NET_ADMIN: 1n << 12n, CAP_SYS_ADMIN: 1n << 21n } as const;
 
 /**
- * Throws NO_ROOT unless this process runs as root and may change networks (CAP_NET_ADMIN), namespaces and mounts
+ * Throws ROOT_REQUIRED unless this process runs as root and may change networks (CAP_NET_ADMIN), namespaces and mounts
  * (CAP_SYS_ADMIN). Root in a container usually lacks these capabilities.
  */
 export function requireRoot(): void {
   if (process.geteuid?.() !== 0)
-    throw new WeftError("NO_ROOT", "weft needs root to create network namespaces: run this program as root");
+    throw new WeftError(
+      "ROOT_REQUIRED",
+      "weft needs root to create network namespaces: run this program as root",
+    );
   const hex = /^CapEff:\s*([0-9a-f]+)$/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1] ?? "0";
   const effective = BigInt(`0x${hex}`);
   const missing = Object.entries(requiredCapabilities).filter(([, bit]) => (effective & bit) === 0n);
   if (missing.length === 0) return;
   throw new WeftError(
-    "NO_ROOT",
+    "ROOT_REQUIRED",
     `weft needs ${missing.map(([name]) => name).join(" and ")}, which root does not have here: give this container or service the missing capabilities`,
   );
 }

@@ -27,7 +27,7 @@ export interface LabInit {
  * Creates a lab: containers that act as hosts, each with a weft daemon, connected by a switch. Resolves when all daemons
  * are ready. After an error, nothing is left.
  *
- * Throws LAB_EXISTS, NO_ROOT, LAUNCH when a daemon does not start, as Launcher.create does, and the daemons' errors if the
+ * Throws LAB_EXISTS, ROOT_REQUIRED, LAUNCH when a daemon does not start, as Launcher.create does, and the daemons' errors if the
  * nodes cannot form a cluster.
  */
 export async function createLab({ folder: path, count, program, managers }: LabInit): Promise<void> {
@@ -82,7 +82,7 @@ export class Lab {
   readonly #run: string;
   readonly #launcher: Launcher;
 
-  /** Opens the lab in `folder`. Throws LAB_NOT_FOUND and NO_ROOT. */
+  /** Opens the lab in `folder`. Throws LAB_NOT_FOUND and ROOT_REQUIRED. */
   constructor(folder: string) {
     requireRoot();
     if (!existsSync(nodesFileOf(folder)))
@@ -103,7 +103,7 @@ export class Lab {
     return this.#hasEnded() ? new Map() : lossesOf(this.#run, name);
   }
 
-  /** Starts a process on a node. Throws LAB_NOT_FOUND, LAB_ENDED, and as Launcher.exec does. */
+  /** Starts a process on a node. Throws LAB_NOT_FOUND, LAB_STOPPED, and as Launcher.exec does. */
   exec(name: string, init: ExecInit, size: TerminalSize): ExecProcess {
     return execAttached(this.#execCall(name, init), init.terminal ? size : undefined);
   }
@@ -140,7 +140,7 @@ export class Lab {
 
   /**
    * Kills a node's daemon as a crash would. The node's containers and its network go on. Throws LAB_NOT_FOUND,
-   * LAB_ENDED, and DAEMON_UNREACHABLE when no daemon runs.
+   * LAB_STOPPED, and DAEMON_UNREACHABLE when no daemon runs.
    */
   async kill(name: string): Promise<void> {
     const pid = this.#requireDaemon(name);
@@ -170,7 +170,7 @@ export class Lab {
   }
 
   /**
-   * Drops a share of the frames between two nodes, in percent. Throws LAB_NOT_FOUND, LAB_ENDED, and INVALID_OPTION for one
+   * Drops a share of the frames between two nodes, in percent. Throws LAB_NOT_FOUND, LAB_STOPPED, and INVALID_OPTION for one
    * node twice.
    */
   lose(a: string, b: string, percent: number): void {
@@ -182,7 +182,7 @@ export class Lab {
     heal(this.#run, this.#pair(a, b));
   }
 
-  /** Undoes every {@link lose}. Throws LAB_ENDED. */
+  /** Undoes every {@link lose}. Throws LAB_STOPPED. */
   healAll(): void {
     this.#requireRunning();
     heal(this.#run);
@@ -235,7 +235,7 @@ export class Lab {
   #requireRunning(): void {
     if (this.#hasEnded())
       throw new WeftError(
-        "LAB_ENDED",
+        "LAB_STOPPED",
         "the machine has restarted, which ended the lab: remove it with `weft lab down`, and create a new one",
       );
   }

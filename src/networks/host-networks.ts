@@ -151,40 +151,43 @@ export class HostNetworks implements NetworkOperations {
   /** Connects a sandbox to a network. */
   async connect(
     reference: string,
-    { Sandbox, ...endpoint }: NetworkConnect,
+    { Container, ...endpoint }: NetworkConnect,
     handover?: HandoverOptions,
   ): Promise<void> {
     const { controller, registry, manager } = this.#init;
     const network = controller.network(reference);
-    const { id, name } = registry.find(Sandbox);
+    const { id, name } = registry.find(Container);
     await manager.connect(id, { ...endpoint, Network: network.name }, handover);
-    this.#emit("connect", network, { sandbox: name });
+    this.#emit("connect", network, { container: name });
   }
 
   /**
    * Disconnects a sandbox from a network. With `Force`, it is no error if the sandbox does not exist or is not
    * connected.
    */
-  async disconnect(reference: string, { Sandbox, Force }: NetworkDisconnect): Promise<void> {
+  async disconnect(reference: string, { Container, Force }: NetworkDisconnect): Promise<void> {
     const { controller, registry, manager } = this.#init;
-    let sandbox: string;
+    let container: string;
     let name: string;
     try {
-      const record = registry.find(Sandbox);
-      sandbox = record.name;
+      const record = registry.find(Container);
+      container = record.name;
       if (manager.openSandboxes.get(record.id)?.info().handover === true && !Force)
         throw new WeftError(
           "INVALID_OPTION",
-          `sandbox ${sandbox} gets its interfaces from Docker: use docker network disconnect`,
+          `sandbox ${container} gets its interfaces from Docker: use docker network disconnect`,
         );
-      name = await manager.disconnect(sandbox, reference);
+      name = await manager.disconnect(container, reference);
     } catch (error) {
-      const isGone = isWeftError(error, "SANDBOX_NOT_FOUND") || isWeftError(error, "ENDPOINT_NOT_FOUND");
+      const isGone =
+        isWeftError(error, "CONTAINER_NOT_FOUND") ||
+        isWeftError(error, "SANDBOX_NOT_FOUND") ||
+        isWeftError(error, "ENDPOINT_NOT_FOUND");
       if (!Force || !isGone) throw error;
       return;
     }
     const network = controller.networks().find((one) => one.name === name);
-    if (network !== undefined) this.#emit("disconnect", network, { sandbox });
+    if (network !== undefined) this.#emit("disconnect", network, { container });
   }
 
   async exposeNetwork(reference: string): Promise<Exposure> {

@@ -68,24 +68,24 @@ function sharedIpam({ ipam, subnets }: ClusterNetwork): NetworkDocument["IPAM"] 
 }
 
 /**
- * Returns the endpoints of a network by the ids of their sandboxes. `sandboxOf` returns the id and name under which the
+ * Returns the endpoints of a network by the ids of their sandboxes. `containerOf` returns the id and name under which the
  * daemon knows a sandbox of the controller.
  */
 export function containersView(
   network: Network,
-  sandboxOf: (id: Id) => { readonly id: string; readonly name: string } | undefined,
+  containerOf: (id: Id) => { readonly id: string; readonly name: string } | undefined,
 ): NetworkDocument["Containers"] {
   const entries = network.endpoints().flatMap((endpoint) => {
     const record = endpoint.record();
-    const sandbox = record.join === undefined ? undefined : sandboxOf(record.join.sandbox);
+    const container = record.join === undefined ? undefined : containerOf(record.join.sandbox);
     const view = {
-      Name: sandbox?.name ?? record.name,
+      Name: container?.name ?? record.name,
       EndpointID: record.id,
       MacAddress: record.macAddress ?? "",
       IPv4Address: addressOf(record, 4),
       IPv6Address: addressOf(record, 6),
     };
-    return [[sandbox?.id ?? `ep-${record.id}`, view] as const];
+    return [[container?.id ?? `ep-${record.id}`, view] as const];
   });
   return Object.fromEntries(entries);
 }
@@ -128,7 +128,7 @@ export function parentView(parent: NonNullable<NetworkStatus["parent"]>): Networ
   const found = { Interface: link, Origin: origin, MTU: mtu };
   if (parent.origin === "dummy" || parent.vlan === undefined) return found;
   const { parent: below, id } = parent.vlan;
-  const Protocol = parent.origin === "made" ? "802.1Q" : parent.vlan.protocol;
+  const Protocol = parent.origin === "created" ? "802.1Q" : parent.vlan.protocol;
   return {
     ...found,
     VLAN: { ...(below === undefined ? {} : { Interface: below }), Id: id, Protocol },

@@ -49,7 +49,7 @@ export class Plugin {
 
   /**
    * Finds the plugin, and checks that it serves `kind`. Throws DRIVER_NOT_FOUND, INVALID_CONFIG, PLUGIN_UNREACHABLE and
-   * DRIVER_ANSWER.
+   * INVALID_DRIVER_RESPONSE.
    */
   async activate(kind: PluginKind): Promise<void> {
     const { kinds } = await this.#activated();
@@ -59,7 +59,7 @@ export class Plugin {
 
   /**
    * Calls a method, such as `NetworkDriver.Join`. Activates the plugin first if that has not happened. Throws ABORTED, the
-   * errors of {@link activate}, and DRIVER_ANSWER if the plugin reports an error. With `optional`, returns an empty object if
+   * errors of {@link activate}, and INVALID_DRIVER_RESPONSE if the plugin reports an error. With `optional`, returns an empty object if
    * the plugin does not have the method.
    */
   async call(
@@ -84,7 +84,7 @@ export class Plugin {
       await this.call(method, message, { optional });
     } catch (error) {
       if (!isWeftError(error)) throw error;
-      if (error.code !== "DRIVER_ANSWER" && !this.#options.isFinal) throw error;
+      if (error.code !== "INVALID_DRIVER_RESPONSE" && !this.#options.isFinal) throw error;
       this.#options.onLeftBehind(error);
     }
   }
@@ -140,12 +140,12 @@ export class Plugin {
     const refusal = answer?.Err || answer?.Error;
     if (refusal)
       throw new WeftError(
-        "DRIVER_ANSWER",
+        "INVALID_DRIVER_RESPONSE",
         `plugin ${this.name} refused ${method}: ${shown(String(refusal))}`,
       );
     if (answer !== undefined && status === 200) return answer;
     throw new WeftError(
-      "DRIVER_ANSWER",
+      "INVALID_DRIVER_RESPONSE",
       `plugin ${this.name} answered ${method} with status ${status} and ${shown(JSON.stringify(text))}, where it should be a JSON object`,
     );
   }

@@ -4,7 +4,7 @@ import { type Peer, type Policy, peersOf } from "./policy.ts";
 
 /** Some ends about which the policies say the same. */
 export interface MatrixGroup {
-  readonly kind: "containers" | "addresses" | "name" | "outside";
+  readonly kind: "containers" | "addresses" | "name" | "external";
   readonly members: readonly string[];
 }
 
@@ -37,7 +37,7 @@ export function matrixOf(
       )
       .sort((a, b) => String(a.members).localeCompare(String(b.members))),
     ...outer.values(),
-    { kind: "outside", members: ["outside"], ends: [{ members: [] }] } as const,
+    { kind: "external", members: ["outside"], ends: [{ members: [] }] } as const,
   ].slice(0, mostGroups);
   const ports = groups.map((from) =>
     groups.map((to) => {

@@ -1,7 +1,7 @@
 // No node gets a copy of these tables, because a node writes its copies to its disk. It asks for what a task needs.
 
 import { z } from "zod";
-import { Login } from "../api/index.ts";
+import { AuthConfig } from "../api/index.ts";
 import { type ClusterFeature, ClusterTable } from "../cluster/index.ts";
 import { arrayOf, IdText, mapOf, recordOf } from "../store/index.ts";
 
@@ -29,7 +29,11 @@ export const secretTable = new ClusterTable({ name: "secrets", schema: SecretRec
 export const dataTable = new ClusterTable({ name: "secret-data", schema: z.string(), audience: "managers" });
 
 /** The logins with which the nodes pull a service's images, by the service's id. */
-export const loginTable = new ClusterTable({ name: "logins", schema: arrayOf(Login), audience: "managers" });
+export const loginTable = new ClusterTable({
+  name: "logins",
+  schema: arrayOf(AuthConfig),
+  audience: "managers",
+});
 
 /** What secrets add to a cluster. The services have the route to them, because only a task entitles a node to a secret. */
 export const secretFeature: ClusterFeature = { tables: [secretTable, dataTable, loginTable] };

@@ -51,7 +51,7 @@ async function survey(
   const names = [...users.keys()];
   const responses = names.length === 0 ? [] : await questions.collect(volumesQuestion, { names }, allNodes);
   const isUsable = ({ Name, Engine, RunsImages, Kind }: NodeVolume) => {
-    const command = users.get(Name)?.Sandbox.Command;
+    const command = users.get(Name)?.Container.Command;
     return (
       Kind !== "disposable" &&
       (command !== undefined && command.Image === undefined ? Engine === "weft" : RunsImages)

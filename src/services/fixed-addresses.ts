@@ -3,7 +3,7 @@ import { type IpAddress, parseAddress } from "../core/index.ts";
 
 /** Returns the addresses that a service's only task has to have: on one network, or on all. Throws INVALID_ADDRESS. */
 export function taskAddresses(
-  { Networks }: Pick<ServiceSpec["Sandbox"], "Networks">,
+  { Networks }: Pick<ServiceSpec["Container"], "Networks">,
   network?: string,
 ): readonly IpAddress[] {
   return Networks.filter(({ Network }) => Network === (network ?? Network))

@@ -7,7 +7,7 @@ import { compareGateways } from "../cnm/index.ts";
  * there. Undefined if the task has only internal networks.
  */
 export function gatewayNetworkOf(
-  { Networks }: Pick<ServiceSpec["Sandbox"], "Networks">,
+  { Networks }: Pick<ServiceSpec["Container"], "Networks">,
   networks: readonly ClusterNetwork[],
 ): ClusterNetwork | undefined {
   const ranks = Networks.flatMap(({ Network, GwPriority = 0 }) => {

@@ -32,7 +32,7 @@ import {
 import { parseImageName } from "../images/index.ts";
 import { clusterPolicies, clusterRequest, type HostPolicies, networksOf } from "../networks/index.ts";
 import { loginTable } from "../secrets/index.ts";
-import { noMeshWithNetAdmin, sandboxRequest } from "./agent/runtime-executor.ts";
+import { containerRequest, noMeshWithNetAdmin } from "./agent/runtime-executor.ts";
 import { listVolumes, releaseVolume, surveyVolumes } from "./cluster-volumes.ts";
 import { checkServiceName } from "./manager/check-spec.ts";
 import { followChanges } from "./manager/follow-changes.ts";
@@ -43,7 +43,7 @@ import { otherPolicies } from "./manager/stack-policies.ts";
 import { volumeNotices } from "./manager/volume-checks.ts";
 import { boundNodes } from "./manager/volume-placement.ts";
 import { type DigestOf, pinImage } from "./pin-image.ts";
-import { exampleSandbox } from "./placeholders.ts";
+import { exampleContainer } from "./placeholders.ts";
 import { type ServiceRecord, serviceTable } from "./records.ts";
 import { prunePolicies, removeStack } from "./remove-stack.ts";
 import { findTasks, SentTasks } from "./task-list.ts";
@@ -68,7 +68,7 @@ export class HostServices implements ServiceOperations {
 
   async createService({ Registries = usualAccess, ...desired }: ServiceRequest): Promise<ServiceChange> {
     const services = this.#services;
-    const warnings = checkSandbox(desired);
+    const warnings = checkContainer(desired);
     const pinned = await pinImage(desired, undefined, Registries, this.#digestOf);
     const volumes = await this.#surveyVolumes([desired]);
     const service = await services.create(pinned.spec, sharedLogins(Registries), volumes.claims);
@@ -127,7 +127,7 @@ export class HostServices implements ServiceOperations {
         Services: [...this.#views(found)],
         ...sent.update(ids.flatMap((id) => services.index.tasksOf(id))),
       };
-      if (progress.Tasks.length + progress.Forgotten.length > 0 || !deepEqual(progress.Services, last))
+      if (progress.Tasks.length + progress.RemovedTasks.length > 0 || !deepEqual(progress.Services, last))
         yield progress;
       last = progress.Services;
     }
@@ -158,10 +158,10 @@ export class HostServices implements ServiceOperations {
   async updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange> {
     const { Registries = usualAccess, ...desired } = request;
     const services = this.#services;
-    const warnings = checkSandbox(desired);
+    const warnings = checkContainer(desired);
     const service = services.find(reference);
     // A change of something else, such as the number of replicas, must not replace the image.
-    const keepsImage = desired.Sandbox.Command.Image === service.spec.Sandbox.Command.Image;
+    const keepsImage = desired.Container.Command.Image === service.spec.Container.Command.Image;
     const access = keepsImage ? { ...Registries, Resolve: "never" as const } : Registries;
     const pinned = await pinImage(desired, service.spec, this.#withLoginsOf(service, access), this.#digestOf);
     const volumes = await this.#surveyVolumes([desired]);
@@ -203,10 +203,10 @@ export class HostServices implements ServiceOperations {
   /** Adds the logins with which the nodes pull a service's images. The user's own come first. */
   #withLoginsOf(service: ServiceRecord | undefined, access: RegistryAccess): RegistryAccess {
     const kept = service && loginTable.get(this.#node.manager.store, service.id);
-    return { ...access, Logins: [...access.Logins, ...(kept ?? [])] };
+    return { ...access, AuthConfigs: [...access.AuthConfigs, ...(kept ?? [])] };
   }
 
-  async rollBackService(reference: string): Promise<ServiceChange> {
+  async rollbackService(reference: string): Promise<ServiceChange> {
     const { id, version } = await this.#services.rollBack(reference);
     return { Id: id, Version: version, Warnings: [] };
   }
@@ -230,7 +230,7 @@ export class HostServices implements ServiceOperations {
       Prune,
     } = stack;
     const services = this.#services;
-    const warnings = specs.map((spec) => namingPart("service", spec.Name, () => checkSandbox(spec)));
+    const warnings = specs.map((spec) => namingPart("service", spec.Name, () => checkContainer(spec)));
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
     // Services with the same image have to get the same digest, also if somebody pushes just now.
     const digests = new Map<string, Promise<string>>();
@@ -335,13 +335,13 @@ export class HostServices implements ServiceOperations {
  * Refuses options with which no node could run a task, and returns warnings. Throws INVALID_OPTION and the errors of
  * {@link checkRequest}.
  */
-export function checkSandbox(spec: ServiceSpec): string[] {
+export function checkContainer(spec: ServiceSpec): string[] {
   checkServiceName(spec.Name);
-  const example = exampleSandbox(spec);
+  const example = exampleContainer(spec);
   const { Image } = example.Command;
   if (Image !== undefined) parseImageName(Image);
-  const sandbox = { ...example, Command: { ...example.Command, Args: ["program"] } }; // an image may bring its own program
-  const config = sandboxRequest({ name: spec.Name, sandbox, ports: [] });
+  const container = { ...example, Command: { ...example.Command, Args: ["program"] } }; // an image may bring its own program
+  const config = containerRequest({ name: spec.Name, container, ports: [] });
   checkRequest({ id: "0".repeat(64) as Id, config }); // no container gets this id
   if (namespacesOf(config).userNamespace !== true) return [];
   const needsMesh = spec.Ports.some(({ Mode }) => Mode === "ingress");
@@ -356,6 +356,6 @@ export function checkSandbox(spec: ServiceSpec): string[] {
 
 const usualAccess = RegistryAccess.parse({});
 
-function sharedLogins({ Logins, ShareLogins }: RegistryAccess) {
-  return ShareLogins ? Logins : [];
+function sharedLogins({ AuthConfigs, WithRegistryAuth }: RegistryAccess) {
+  return WithRegistryAuth ? AuthConfigs : [];
 }

@@ -1,10 +1,10 @@
-import type { Login, RegistryAccess, ServiceSpec } from "../api/index.ts";
+import type { AuthConfig, RegistryAccess, ServiceSpec } from "../api/index.ts";
 import { messageOf } from "../core/index.ts";
 import { parseImageName } from "../images/index.ts";
 import { loginFor } from "./manager/service-secrets.ts";
 
 /** Returns the digest that an image has at its registry. Throws if there is none. */
-export type DigestOf = (image: string, login: Login | undefined) => Promise<string>;
+export type DigestOf = (image: string, login: AuthConfig | undefined) => Promise<string>;
 
 /** A service's configuration, and what its user should know about its image. */
 export interface PinnedSpec {
@@ -19,24 +19,24 @@ export interface PinnedSpec {
 export async function pinImage(
   spec: ServiceSpec,
   previous: ServiceSpec | undefined,
-  { Resolve, Logins }: RegistryAccess,
+  { Resolve, AuthConfigs }: RegistryAccess,
   digestOf: DigestOf,
 ): Promise<PinnedSpec> {
-  const { Image } = spec.Sandbox.Command;
+  const { Image } = spec.Container.Command;
   if (Image === undefined || Resolve === "never") return { spec, warnings: [] };
   const { tag, digest } = parseImageName(Image);
   if (digest !== undefined) return { spec, warnings: [] };
   const tagged = Image.endsWith(`:${tag}`) ? Image : `${Image}:${tag}`;
-  const former = previous?.Sandbox.Command.Image;
+  const former = previous?.Container.Command.Image;
   const isSame = former === Image || former?.startsWith(`${tagged}@`) === true;
   const withImage = (name = Image) => ({
     ...spec,
-    Sandbox: { ...spec.Sandbox, Command: { ...spec.Sandbox.Command, Image: name } },
+    Container: { ...spec.Container, Command: { ...spec.Container.Command, Image: name } },
   });
   if (isSame && Resolve === "changed") return { spec: withImage(former), warnings: [] };
   try {
     return {
-      spec: withImage(`${tagged}@${await digestOf(Image, loginFor(spec.Sandbox, Logins))}`),
+      spec: withImage(`${tagged}@${await digestOf(Image, loginFor(spec.Container, AuthConfigs))}`),
       warnings: [],
     };
   } catch (error) {

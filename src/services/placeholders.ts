@@ -1,4 +1,4 @@
-import type { ServiceSpec, TaskSandbox } from "../api/index.ts";
+import type { ServiceSpec, TaskContainer } from "../api/index.ts";
 import type { NodeRecord } from "../cluster/index.ts";
 import { checkHostname } from "../cnm/index.ts";
 import {
@@ -20,12 +20,12 @@ import {
 } from "./records.ts";
 
 /** A task with all that its node needs to run it. Its sandbox has no placeholders. */
-export type FilledTask = TaskRecord & Pick<TaskTemplate, "sandbox" | "ports" | "secrets" | "health">;
+export type FilledTask = TaskRecord & Pick<TaskTemplate, "container" | "ports" | "secrets" | "health">;
 
 /** A task that has got its node. */
 interface PlacedTask {
   readonly task: Pick<TaskRecord, "id" | "name" | "slot" | "service">;
-  readonly template: Pick<TaskTemplate, "sandbox" | "labels">;
+  readonly template: Pick<TaskTemplate, "container" | "labels">;
   readonly node: Pick<NodeRecord, "id" | "hostname" | "machine">;
 }
 
@@ -62,35 +62,38 @@ function valueFor(expression: string, placed: PlacedTask): string | undefined {
  * Returns the sandbox that a service's last task would have on a node with this name. Throws INVALID_REQUEST for an unknown placeholder.
  * A variable may have a template for the task's own program, so there only those about a service, a node or a task count.
  */
-export function exampleSandbox(spec: ServiceSpec, hostname = "n"): TaskSandbox {
+export function exampleContainer(spec: ServiceSpec, hostname = "n"): TaskContainer {
   const id = "0".repeat(64) as Id; // only its length matters
   const slot = spec.Mode === "global" ? 0 : spec.Replicas;
   const task = { id, slot, name: taskName(spec.Name, slot, id), service: id };
-  const sandbox = filledSandbox({
+  const container = filledContainer({
     task,
-    template: { sandbox: spec.Sandbox, labels: spec.Labels },
+    template: { container: spec.Container, labels: spec.Labels },
     node: { id, hostname },
   });
   const left = (text: string) => text.match(placeholder) ?? [];
   const [unknown] = [
-    ...[sandbox.Hostname, ...sandbox.Command.Mounts.map(({ Source }) => Source)].flatMap(left),
-    ...sandbox.Command.Env.flatMap(left).filter((text) => /[{\s(]\.(Service|Node|Task)\./.test(text)),
+    ...[container.Hostname, ...container.Command.Mounts.map(({ Source }) => Source)].flatMap(left),
+    ...container.Command.Env.flatMap(left).filter((text) => /[{\s(]\.(Service|Node|Task)\./.test(text)),
   ];
-  if (unknown === undefined) return sandbox;
+  if (unknown === undefined) return container;
   throw new WeftError(
     "INVALID_REQUEST",
     `unknown placeholder ${unknown}: use one of ${[...values.keys()].join(", ")}, index .Service.Labels "KEY"`,
   );
 }
 
-/** Throws as {@link exampleSandbox} does, and INVALID_NAME if a service's last task could have its host name on none of `nodes`. */
+/** Throws as {@link exampleContainer} does, and INVALID_NAME if a service's last task could have its host name on none of `nodes`. */
 export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRecord, "hostname">[]): void {
   const [shortest] = nodes.map((node) => node.hostname).sort((a, b) => a.length - b.length);
-  checkHostname("hostname", exampleSandbox(spec, shortest).Hostname);
+  checkHostname("hostname", exampleContainer(spec, shortest).Hostname);
 }
 
 /** Returns the labels of a service that its placeholders name. Its nodes need no others. */
-export function namedLabels({ Labels, Sandbox: { Hostname, Command } }: ServiceSpec): Record<string, string> {
+export function namedLabels({
+  Labels,
+  Container: { Hostname, Command },
+}: ServiceSpec): Record<string, string> {
   const ofMounts = Command.Mounts.flatMap(({ Source, Volume }) => [
     Source,
     ...Object.values(Volume?.Options ?? {}),
@@ -110,7 +113,7 @@ export function fillForSlot(
 ): string {
   const placed = {
     task: { id, slot, name: taskName(spec.Name, slot, id), service: id },
-    template: { sandbox: spec.Sandbox, labels: spec.Labels },
+    template: { container: spec.Container, labels: spec.Labels },
     node: node ?? { id, hostname: "" },
   };
   return text.replace(placeholder, (whole, name: string) =>
@@ -124,20 +127,20 @@ export function fillTask(
   template: TaskTemplate,
   node: PlacedTask["node"] | undefined,
 ): FilledTask {
-  const { sandbox, secrets, health } = template;
+  const { container, secrets, health } = template;
   return {
     ...task,
     ports: hostPortsOf(template),
     secrets,
     health,
-    sandbox: node ? filledSandbox({ task, template, node }) : sandbox,
+    container: node ? filledContainer({ task, template, node }) : container,
   };
 }
 
 /** Returns a task's sandbox with its labels, and with values for the placeholders in its host name, its variables and its mounts. */
-function filledSandbox(placed: PlacedTask): TaskSandbox {
+function filledContainer(placed: PlacedTask): TaskContainer {
   const { task, template, node } = placed;
-  const { Hostname, Labels, Command } = template.sandbox;
+  const { Hostname, Labels, Command } = template.container;
   const fill = (text: string) =>
     text.replace(placeholder, (whole, name: string) => valueFor(name, placed) ?? whole);
   const Mounts = Command.Mounts.map(({ Volume, ...mount }) => ({
@@ -152,7 +155,7 @@ function filledSandbox(placed: PlacedTask): TaskSandbox {
     }),
   }));
   return {
-    ...template.sandbox,
+    ...template.container,
     Hostname: fill(Hostname),
     Labels: {
       ...Labels,

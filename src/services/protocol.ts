@@ -1,7 +1,7 @@
 // What nodes tell the managers about their tasks. The rules of src/cluster/protocol.ts hold here too.
 
 import { z } from "zod";
-import { Login, TaskOutput, TaskState } from "../api/index.ts";
+import { AuthConfig, TaskOutput, TaskState } from "../api/index.ts";
 import { listOf, Message, question } from "../cluster/index.ts";
 import { IdText } from "../store/index.ts";
 
@@ -61,7 +61,7 @@ export const SecretAnswer = z.object({ Data: z.string() });
 
 /** A node's request for the login with which it pulls the image of one of its tasks. */
 export const LoginRequest = z.object({ Task: IdText });
-export const LoginAnswer = z.object({ Login: Login.optional() });
+export const LoginAnswer = z.object({ AuthConfig: AuthConfig.optional() });
 
 /** What `weft service logs` asks the nodes for. */
 const LogRequest = z.object({

@@ -1,6 +1,13 @@
 import { createHash } from "node:crypto";
 import { z } from "zod";
-import { HealthCheck, Reservations, ServicePort, ServiceSpec, TaskSandbox, TaskState } from "../api/index.ts";
+import {
+  HealthCheck,
+  Reservations,
+  ServicePort,
+  ServiceSpec,
+  TaskContainer,
+  TaskState,
+} from "../api/index.ts";
 import { meshPortsOf, VirtualService } from "../balancer/index.ts";
 import { ClusterTable, type NodeRecords } from "../cluster/index.ts";
 import { deepEqual, type Id, shortId } from "../core/index.ts";
@@ -56,7 +63,7 @@ const TaskTemplate = recordOf({
   id: IdText,
   service: IdText,
   /** It still has its placeholders. Aliases belong to the service, not to its tasks. */
-  sandbox: TaskSandbox,
+  container: TaskContainer,
   /** The ids of the sandbox's networks. */
   networks: arrayOf(IdText),
   /** The labels of the service that placeholders name. */

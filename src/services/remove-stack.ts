@@ -17,7 +17,7 @@ const waitForEndpointsMs = 15_000;
 
 /**
  * Removes a stack's services, waits for the end of their tasks, and removes its secrets, configs, networks and policies. After an error, another call does the rest.
- * Throws STACK_NOT_FOUND, POLICY_REFUSED if a test needs its policies, and SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if others use a part.
+ * Throws STACK_NOT_FOUND, POLICY_REJECTED if a test needs its policies, and SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if others use a part.
  */
 export async function removeStack(
   node: ClusterNode,
@@ -50,8 +50,8 @@ export async function removeStack(
   await Promise.allSettled(removals); // a part that is in use does not keep the others
   await Promise.all(removals);
   // The policies go last. So they protect the tasks to their end, and a network that has to stay.
-  const { Unreached } = await hostPolicies.removeFromCluster(policies, false);
-  const Warnings = Unreached.map(
+  const { UnreachableNodes } = await hostPolicies.removeFromCluster(policies, false);
+  const Warnings = UnreachableNodes.map(
     ({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`,
   );
   return [
@@ -99,7 +99,7 @@ async function untilTasksEnd(node: ClusterNode, name: string, signal: AbortSigna
   const hasEndingTasks = () => {
     const existing = new Set(services.all().map(({ id }) => id)); // somebody may deploy the stack again meanwhile
     const isOfStack = (id: Id) =>
-      services.index.templatesOf(id).some(({ sandbox }) => sandbox.Labels[stackLabel] === name);
+      services.index.templatesOf(id).some(({ container }) => container.Labels[stackLabel] === name);
     return services.index.services
       .filter((id) => !existing.has(id) && isOfStack(id))
       .flatMap((id) => services.index.tasksOf(id))

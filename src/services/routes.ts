@@ -36,7 +36,7 @@ export const fetchLogin = nodeRoute({
   body: LoginRequest,
   answer: LoginAnswer,
   run: ({ manager, node }, { Task }) =>
-    manager.store.transact((transaction) => ({ Login: loginOfTask(transaction, node, Task) })),
+    manager.store.transact((transaction) => ({ AuthConfig: loginOfTask(transaction, node, Task) })),
 });
 
 /** Tells a node whether any service's current or previous spec uses an image, given its canonical name. It reveals nothing else. */
@@ -48,7 +48,7 @@ export const isImageRetained = nodeRoute({
   run: ({ manager }, { Name }) =>
     manager.store.transact((transaction) => {
       const specs = serviceTable.list(transaction).flatMap(({ spec, previous }) => [spec, previous?.spec]);
-      const images = specs.flatMap((spec) => spec?.Sandbox.Command.Image ?? []);
+      const images = specs.flatMap((spec) => spec?.Container.Command.Image ?? []);
       return { Retained: images.map(canonicalName).includes(Name) };
     }),
 });

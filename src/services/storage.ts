@@ -106,8 +106,8 @@ export function localVolumes(
   slot: number,
   node?: Pick<NodeRecord, "id" | "hostname">,
 ): readonly LocalVolume[] {
-  const { Sandbox, Replicas } = service.spec;
-  return Sandbox.Command.Mounts.filter(
+  const { Container, Replicas } = service.spec;
+  return Container.Command.Mounts.filter(
     ({ Type, Source, Volume }) => Type === "volume" && Source !== "" && volumeKind(Volume) === "local",
   )
     .filter(({ Source }) => !/\.Task\.(ID|Name)/.test(Source)) // no later task would mount the same volume

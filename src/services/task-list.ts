@@ -79,7 +79,7 @@ export class SentTasks {
   }
 
   /** Returns what the client lacks to have `tasks`. Throws NOT_A_MANAGER. */
-  update(tasks: readonly TaskRecord[]): Pick<ServiceProgress, "Tasks" | "Forgotten"> {
+  update(tasks: readonly TaskRecord[]): Pick<ServiceProgress, "Tasks" | "RemovedTasks"> {
     const { manager } = this.#node;
     const nodes = new Set(tasks.map(({ node }) => node));
     const reasons = new Map(Array.from(nodes, (node) => [node, node ? manager.statusOf(node).reason : ""]));
@@ -88,7 +88,7 @@ export class SentTasks {
     const changed = tasks.filter(({ id }) => !deepEqual(former.get(id), this.#sent.get(id)));
     return {
       Tasks: [...taskViews(this.#node, changed)],
-      Forgotten: [...former.keys()].filter((id) => !this.#sent.has(id)),
+      RemovedTasks: [...former.keys()].filter((id) => !this.#sent.has(id)),
     };
   }
 }
@@ -114,7 +114,7 @@ function taskViews(
   };
   return tasks.map((task) => {
     const template = known?.get(task.spec.template) ?? templateFor(manager.store, task);
-    const [{ sandbox }, ports] = [template, hostPortsOf(template)];
+    const [{ container }, ports] = [template, hostPortsOf(template)];
     return {
       Id: task.id,
       Name: task.name,
@@ -122,8 +122,10 @@ function taskViews(
       Slot: task.slot,
       Node: hostname(task),
       Networks:
-        sandbox.NetworkMode === "" ? sandbox.Networks.map(({ Network }) => Network) : [sandbox.NetworkMode],
-      ...compact({ Image: sandbox.Command.Image }),
+        container.NetworkMode === ""
+          ? container.Networks.map(({ Network }) => Network)
+          : [container.NetworkMode],
+      ...compact({ Image: container.Command.Image }),
       ...(ports.length > 0 && { Ports: [...ports] }),
       DesiredState: task.spec.desiredState,
       State: task.status.state,

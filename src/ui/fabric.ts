@@ -6,7 +6,7 @@ import type { Event, Finding, Flow, NodePing } from "../api/index.ts";
 export interface Item {
   /** See {@link itemId}. */
   readonly id: string;
-  readonly kind: "node" | "network" | "service" | "container" | "outside";
+  readonly kind: "node" | "network" | "service" | "container" | "external";
   readonly name: string;
   /** A few words, such as `2/3 tasks`. */
   readonly state: string;
@@ -33,7 +33,7 @@ export function itemId(kind: Item["kind"], name: string, node?: string): string 
 }
 
 /** The id of the item that stands for all clients outside of weft. No server has a name with a space. */
-export const outsideClients = itemId("outside", "outside clients");
+export const outsideClients = itemId("external", "outside clients");
 
 /** The sum of the reports about the flows from one item to one port of another. */
 export interface Traffic {

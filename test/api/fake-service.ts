@@ -3,7 +3,12 @@ import {
   type ChannelOperations,
   type Cluster,
   type ClusterOperations,
+  type Container,
+  type ContainerConsole,
+  ContainerCreate,
+  type ContainerEndpoint,
   type ContainerOperations,
+  type ContainerSummary,
   type EngineOperations,
   type Event,
   type ExplainOperations,
@@ -17,11 +22,6 @@ import {
   type Node,
   type PolicyInfo,
   type PolicyOperations,
-  type Sandbox,
-  type SandboxConsole,
-  SandboxCreate,
-  type SandboxEndpoint,
-  type SandboxSummary,
   type Secret,
   type SecretOperations,
   type Service,
@@ -53,7 +53,7 @@ export type AllOperations = HostOperations &
   EngineOperations &
   ExplainOperations;
 
-const noNews = { Warnings: [], Unreached: [], Cut: [] };
+const noNews = { Warnings: [], UnreachableNodes: [], DroppedFlows: [] };
 
 const samplePolicy: PolicyInfo = {
   Name: "db",
@@ -98,30 +98,30 @@ const sampleTrace: Trace = {
   Hops: [
     {
       Node: "node1",
-      Place: "web",
-      Way: "there",
+      Namespace: "web",
+      Direction: "forward",
       Step: "name",
       Text: "db is 10.0.0.6, by 127.0.0.11",
       Rules: [],
     },
     {
       Node: "node1",
-      Place: "node1",
-      Way: "there",
+      Namespace: "node1",
+      Direction: "forward",
       Step: "tunnel",
       Text: "sent to node2",
       Rules: ["inet weft output: policy accept"],
     },
     {
       Node: "node2",
-      Place: "node2",
-      Way: "back",
+      Namespace: "node2",
+      Direction: "return",
       Step: "dropped",
       Text: "by another firewall: ip filter INPUT",
       Rules: [],
     },
   ],
-  AlsoFound: ["db listens on 127.0.0.1:5432 only."],
+  OtherFindings: ["db listens on 127.0.0.1:5432 only."],
 };
 
 /** One call of an operation: the method and its arguments, without signals. */
@@ -154,7 +154,7 @@ export const sampleNetwork: Network = {
   Containers: {},
 };
 
-export const sampleSummary: SandboxSummary = {
+export const sampleSummary: ContainerSummary = {
   Id: id,
   Name: "db",
   Command: "sleep 1",
@@ -167,7 +167,7 @@ export const sampleSummary: SandboxSummary = {
   IPAddresses: ["172.18.0.2"],
 };
 
-export const sampleSandbox: Sandbox = {
+export const sampleContainer: Container = {
   Id: id,
   Name: "db",
   Created: time,
@@ -182,7 +182,7 @@ export const sampleSandbox: Sandbox = {
     StartedAt: time,
     FinishedAt: "",
   },
-  Config: SandboxCreate.parse({ Name: "db", Command: { Args: ["sleep", "1"] } }),
+  Config: ContainerCreate.parse({ Name: "db", Command: { Args: ["sleep", "1"] } }),
   SandboxKey: "/run/weft/netns/db",
   LogPath: "/var/lib/weft/logs/db",
   NetworkMode: "",
@@ -190,7 +190,7 @@ export const sampleSandbox: Sandbox = {
   Ports: { "80/tcp": [{ HostIp: "0.0.0.0", HostPort: "8080" }] },
 };
 
-const sampleConsole: SandboxConsole = {
+const sampleConsole: ContainerConsole = {
   Id: id,
   Socket: "/var/lib/weft/containers/db/attach",
   Control: "/var/lib/weft/containers/db/ctl",
@@ -260,7 +260,7 @@ const sampleCluster: Cluster = {
   RestartGrace: 300,
   Nodes: 2,
   Managers: 1,
-  Quorum: { Reached: true, Needed: 1, MayLose: 0, Silent: [], Leads: true, Advice: "" },
+  Quorum: { Reached: true, Required: 1, FaultTolerance: 0, Unreachable: [], Leader: true, Advice: "" },
 };
 
 export const sampleNode: Node = {
@@ -287,7 +287,7 @@ export const sampleWebService: Service = {
   Spec: ServiceSpec.parse({
     Name: "web",
     Replicas: 3,
-    Sandbox: { Command: { Args: ["httpd", "-f"] }, Networks: [{ Network: "app" }] },
+    Container: { Command: { Args: ["httpd", "-f"] }, Networks: [{ Network: "app" }] },
     Ports: [{ Published: 8080, Target: 80 }],
   }),
   Running: 2,
@@ -345,8 +345,8 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
       RootDir: "/var/lib/weft",
       RunDir: "/run/weft",
       Networks: 3,
-      Sandboxes: 2,
-      SandboxesRunning: 1,
+      Containers: 2,
+      ContainersRunning: 1,
       StartedAt: time,
       MemoryBytes: 1,
       StoreRevision: 1,
@@ -360,19 +360,19 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     disconnect: async () => {},
     exposeNetwork: async (name) => ({ Domain: `${name}.weft.internal`, Warnings: [] }),
     unexposeNetwork: async () => {},
-    createSandbox: async () => ({ Id: id, Warnings: ["slow"] }),
-    sandboxes: () => [sampleSummary],
-    sandbox: async () => sampleSandbox,
-    removeSandbox: async () => {},
-    startSandbox: async () => {},
-    stopSandbox: async () => {},
-    killSandbox: async () => {},
-    restartSandbox: async () => {},
-    waitSandbox: async () => ({ StatusCode: 137 }),
+    createContainer: async () => ({ Id: id, Warnings: ["slow"] }),
+    containers: () => [sampleSummary],
+    container: async () => sampleContainer,
+    removeContainer: async () => {},
+    startContainer: async () => {},
+    stopContainer: async () => {},
+    killContainer: async () => {},
+    restartContainer: async () => {},
+    waitContainer: async () => ({ StatusCode: 137 }),
     logs: () =>
       inTurn([Buffer.from(`${time} stdout F one\n${time} std`), Buffer.from("out P \xff\0\n", "latin1")]),
-    attachSandbox: async () => sampleConsole,
-    sandboxProcesses: async () => [sampleProcess],
+    attachContainer: async () => sampleConsole,
+    containerProcesses: async () => [sampleProcess],
     images: () => [sampleImage],
     image: () => sampleImage,
     pullImage: () => inTurn([{ Step: "done", Bytes: 0, Id: id }]),
@@ -381,14 +381,14 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     tagImage: async () => {},
     removeImage: async () => ({ Untagged: ["nginx:1.27"], Deleted: [id] }),
     pruneImages: async () => ({ Untagged: [], Deleted: [id] }),
-    checkLogin: async () => {},
+    checkAuth: async () => {},
     createVolume: async () => sampleVolume,
     volumes: () => [sampleVolume],
     volume: () => sampleVolume,
     removeVolume: async () => {},
     pruneVolumes: async () => ({ VolumesDeleted: ["data"] }),
     drift: async () => [
-      { Drift: "missing", Object: "link weft0", UsedBy: ["network bridge"], Wanted: { up: true } },
+      { Drift: "missing", Object: "link weft0", UsedBy: ["network bridge"], Expected: { up: true } },
     ],
     repair: async () => ({ Repaired: ["link weft0"], Unrepaired: [] }),
     doctor: async () => [
@@ -401,7 +401,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
         Advice: "",
       },
     ],
-    plan: async () => ({ Status: 201, Answer: {}, Steps: [{ Step: "create", Object: "link weft0" }] }),
+    plan: async () => ({ Status: 201, Response: {}, Steps: [{ Step: "create", Object: "link weft0" }] }),
     events: () => inTurn([sampleEvent(1), sampleEvent(2)]),
     capture: () => inTurn([Buffer.from("packets")]),
     stats: async () => [sampleStats],
@@ -427,7 +427,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
         Problems: [] as string[],
       } as const),
     clusterStats: async () => onTwoNodes(sampleStats),
-    clusterSandboxes: async () => onTwoNodes(sampleSummary),
+    clusterContainers: async () => onTwoNodes(sampleSummary),
     metrics: async () => "# TYPE up gauge\nup 1\n",
     backup: () => inTurn([Buffer.from("store")]),
     init: async () => ({ ClusterId: sampleCluster.Id, NodeId: id }),
@@ -464,13 +464,17 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     clusterTasks: async () => [sampleTask],
     async *serviceProgress(references) {
       const Services = await Promise.all(references.map((reference) => this.service(reference)));
-      yield { Services, Tasks: [...(await this.clusterTasks({ service: [...references] }))], Forgotten: [] };
+      yield {
+        Services,
+        Tasks: [...(await this.clusterTasks({ service: [...references] }))],
+        RemovedTasks: [],
+      };
     },
     async *serviceLogs() {
       yield { Task: sampleTask.Name, Node: "east", Time: time, Stream: "stdout", Text: "hello" };
     },
     updateService: async () => ({ Id: sampleWebService.Id, Version: sampleWebService.Version, Warnings: [] }),
-    rollBackService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
+    rollbackService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
     clusterVolumes: async () => [
       {
         Node: "node2",
@@ -493,15 +497,15 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     engines: async () => [
       { Name: "docker", Socket: "/var/run/docker.sock", Version: "28.5.2", Tested: true, Problems: [] },
     ],
-    sandboxChannel: (name) => ({ peer: `sandbox ${name}`, take: (connection) => connection.end() }),
-    taskChannel: async () => ({
+    containerStream: (name) => ({ peer: `sandbox ${name}`, take: (connection) => connection.end() }),
+    taskStream: async () => ({
       peer: `task ${sampleTask.Name} on east`,
       take: (connection) => connection.end(),
     }),
     addEngine: async () => ({ Changes: [], Warnings: [] }),
     removeEngine: async () => ({ Changes: [], Warnings: [] }),
-    attachContainer: async () => sampleEndpoint,
-    detachContainer: async () => {},
+    createAttachment: async () => sampleEndpoint,
+    removeAttachment: async () => {},
     trace: async () => sampleTrace,
     applyPolicies: async ({ Policies }) => ({
       ...noNews,
@@ -517,7 +521,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
       Groups: [
         { Kind: "containers", Members: ["api"] },
         { Kind: "containers", Members: ["db"] },
-        { Kind: "outside", Members: ["outside"] },
+        { Kind: "external", Members: ["outside"] },
       ],
       Ports: [
         [["all"], ["5432", "53/udp"], ["all"]],
@@ -579,7 +583,7 @@ export async function everythingOf<T>(stream: AsyncIterable<T>): Promise<T[]> {
 }
 
 /** An endpoint with addresses of both families. */
-export const sampleEndpoint: SandboxEndpoint = {
+export const sampleEndpoint: ContainerEndpoint = {
   NetworkID: "2e".repeat(32),
   EndpointID: "3d".repeat(32),
   Gateway: "10.55.0.1",

@@ -34,8 +34,7 @@ test("a manager opens channels to tasks on any node, until that node's daemon st
     return channels;
   };
   const [manager, worker] = [channelsOf(1), channelsOf(2)];
-  const open = (task: string) =>
-    scene.cluster.during(manager.taskChannel(task, new AbortController().signal));
+  const open = (task: string) => scene.cluster.during(manager.taskStream(task, new AbortController().signal));
 
   const [near, far] = [connectTo(await open(own)), connectTo(await open(foreign))];
   assert.match(far.channel.peer, /^task web\.\d\.\w+ on host2$/);

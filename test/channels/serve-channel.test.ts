@@ -74,7 +74,7 @@ test("when the connection breaks, the program is left, and its input does not en
   process.input.write("half");
   await once(fake.input, "data");
   line.destroy();
-  const broke = { code: "ANSWER_LOST", message: /the connection to task web.1 on east broke/ };
+  const broke = { code: "RESPONSE_LOST", message: /the connection to task web.1 on east broke/ };
   await assert.rejects(outputOf(process).then(process.exitStatus), broke);
   await until("it is left", () => fake.events.includes("leave"));
   assert.equal(fake.input.writableEnded, false);

@@ -15,7 +15,7 @@ import { type Use, weft } from "./cli-fixture.ts";
 const refuse = (code: ErrorCode, message: string) => (): never => {
   throw new WeftError(code, message);
 };
-const noSandbox = refuse("SANDBOX_NOT_FOUND", "no such sandbox");
+const noContainer = refuse("CONTAINER_NOT_FOUND", "no such sandbox");
 
 /** Returns a program that prints its input, and ends with `status`. */
 function cat(status: number): FakeProcess {
@@ -25,13 +25,13 @@ function cat(status: number): FakeProcess {
 }
 
 test("service exec needs no root, passes input only with -i, and has the program's status", async () => {
-  const service = { taskChannel: async () => channelTo({ exec: async () => cat(3) }) };
+  const service = { taskStream: async () => channelTo({ exec: async () => cat(3) }) };
   const use = { service, input: "in", isRoot: false };
   const outcome = await weft(["service", "exec", "-i", "web", "cat", "-n"], use);
-  assert.deepEqual(outcome, { status: 3, stdout: "in", stderr: "", calls: [["taskChannel", "web"]] });
+  assert.deepEqual(outcome, { status: 3, stdout: "in", stderr: "", calls: [["taskStream", "web"]] });
   assert.equal((await weft(["service", "exec", "web", "cat"], use)).stdout, "");
   const refused = await weft(["service", "exec", "web", "cat"], {
-    service: { taskChannel: refuse("NODE_SILENT", "silent") },
+    service: { taskStream: refuse("NODE_UNREACHABLE", "silent") },
   });
   assert.deepEqual([refused.status, refused.stderr], [125, "weft: silent\n"]);
 });
@@ -51,7 +51,7 @@ test("a program with a terminal gets its sizes and this process's signals", asyn
     },
   });
   await weft(["service", "exec", "-it", "web", "sh"], {
-    service: { taskChannel: async () => channel },
+    service: { taskStream: async () => channel },
     terminal: { stdin: true, stdout: true },
     size: () => size,
     onStdout: (stream) => {
@@ -71,7 +71,7 @@ test("exec, run and attach use a channel if the daemon is remote", async (t) => 
       return new FakeProcess().exit(4);
     },
   });
-  const use = { service: { sandboxChannel: () => channel }, isRoot: false, input: "in" };
+  const use = { service: { containerStream: () => channel }, isRoot: false, input: "in" };
   const outcomes = [
     await weft(["exec", "-i", "db", "cat"], use),
     await weft(["run", "--rootfs", "/", "true"], use),
@@ -85,16 +85,16 @@ test("exec, run and attach use a channel if the daemon is remote", async (t) => 
 });
 
 test("exec uses a channel for a local daemon too, and does not need root", async () => {
-  const service = { sandboxChannel: () => channelTo({ exec: async () => cat(3) }) };
+  const service = { containerStream: () => channelTo({ exec: async () => cat(3) }) };
   const { status, stdout } = await weft(["exec", "-i", "db", "cat"], { service, isRoot: false, input: "in" });
   assert.deepEqual([status, stdout], [3, "in"]);
 });
 
 test("exec and logs go to a task of another node, but only for the name of a task", async () => {
   const service = {
-    sandbox: noSandbox,
-    logs: noSandbox,
-    taskChannel: async () => channelTo({ exec: async () => cat(3) }),
+    container: noContainer,
+    logs: noContainer,
+    taskStream: async () => channelTo({ exec: async () => cat(3) }),
   };
   assert.equal((await weft(["exec", "web.2", "cat"], { service })).status, 3);
   const { stdout, calls } = await weft(["logs", "-f", "-n", "5", "web.2"], { service });
@@ -142,9 +142,9 @@ test("port-forward keeps its channel when a port is closed, and takes another ta
     await saying(t, "two"),
   ];
   let opened = 0;
-  const taskChannel = async () =>
+  const taskStream = async () =>
     channelTo({ connect: async () => (steps.shift() ?? assert.fail())() }, `task ${++opened}`);
-  const { status, stdout, stderr } = await forwarding({ taskChannel }, async (get) => {
+  const { status, stdout, stderr } = await forwarding({ taskStream }, async (get) => {
     assert.equal(await get(), "one");
     await assert.rejects(get(), { code: "ECONNRESET" });
     assert.equal(await get(), "two");
@@ -156,8 +156,8 @@ test("port-forward keeps its channel when a port is closed, and takes another ta
 test("port-forward takes a sandbox if there is no such task", async (t) => {
   const connect = await saying(t, "box");
   const service = {
-    taskChannel: refuse("NOT_IN_CLUSTER", "alone"),
-    sandboxChannel: () => channelTo({ connect }),
+    taskStream: refuse("NOT_IN_CLUSTER", "alone"),
+    containerStream: () => channelTo({ connect }),
   };
   await forwarding(service, async (get) => assert.equal(await get(), "box"));
 });
@@ -169,7 +169,7 @@ for (const [code, message] of [
   ["TASK_NOT_RUNNING", "why"],
 ] as const)
   test(`port-forward explains ${code}`, async () => {
-    const service = { taskChannel: refuse(code, "why"), sandboxChannel: noSandbox };
+    const service = { taskStream: refuse(code, "why"), containerStream: noContainer };
     const { status, stderr } = await weft(["port-forward", "0:web:80"], { service });
     assert.deepEqual([status, stderr], [1, `weft: ${message}\n`]);
   });
@@ -203,7 +203,7 @@ for (const [one, other, overlap] of [
   ["[fe80::1%eth0]:80", "[fe80::1%eth1]:80", false],
 ] as const)
   test(`port-forward ${overlap ? "refuses" : "takes"} the local ports ${one} and ${other} together`, async () => {
-    const service = { taskChannel: refuse("NODE_SILENT", "the operands have passed") };
+    const service = { taskStream: refuse("NODE_UNREACHABLE", "the operands have passed") };
     const operands = [`${one}:web:80`, `${other}:db:80`];
     for (const words of [operands, operands.toReversed()]) {
       const { status, stderr } = await weft(["port-forward", ...words], { service });
@@ -223,7 +223,7 @@ test("port-forward says that a port is in use, and begins no other forward", asy
 });
 
 test("port-forward does not take a short name for the beginning of a sandbox's id", async () => {
-  const service = { taskChannel: refuse("SERVICE_NOT_FOUND", "none") };
+  const service = { taskStream: refuse("SERVICE_NOT_FOUND", "none") };
   const { status, stderr } = await weft(["port-forward", "0:ab:80"], { service });
   assert.deepEqual([status, stderr], [1, "weft: no such service, task or sandbox: ab\n"]);
 });
@@ -231,7 +231,7 @@ test("port-forward does not take a short name for the beginning of a sandbox's i
 test("after many resets, port-forward takes a new channel, and the open connections go on", async (t) => {
   const echo = await serverFor(t, (socket) => socket.on("error", () => {}).pipe(socket));
   let channels = 0;
-  const taskChannel = async () => {
+  const taskStream = async () => {
     channels++;
     return channelTo({ connect: echo });
   };
@@ -240,7 +240,7 @@ test("after many resets, port-forward takes a new channel, and the open connecti
     await once(socket, "data");
     return socket;
   };
-  const { stdout } = await forwarding({ taskChannel }, async (_get, port) => {
+  const { stdout } = await forwarding({ taskStream }, async (_get, port) => {
     const open = () => echoed(connect(port, "127.0.0.1"));
     const bystander = await open();
     for (let round = 0; round < 11; round++)
@@ -253,7 +253,7 @@ test("after many resets, port-forward takes a new channel, and the open connecti
 
 test("port-forward has one channel for a target, passes a half-close on, and leaves nothing at its end", async (t) => {
   const server = await serverFor(t, (socket) => socket.resume().on("end", () => socket.write("late")));
-  const service = { taskChannel: async () => channelTo({ connect: server }) };
+  const service = { taskStream: async () => channelTo({ connect: server }) };
   const handlers = process.listenerCount("SIGINT");
   const close = t.mock.method(ForwardTarget.prototype, "close");
   const work = async (_get: unknown, port: number) => {
@@ -264,7 +264,7 @@ test("port-forward has one channel for a target, passes a half-close on, and lea
   };
   const { calls } = await forwarding(service, work, ["0:web:80/tcp", "0:web:81"]);
   assert.equal(close.mock.callCount(), 1);
-  assert.deepEqual([calls, process.listenerCount("SIGINT")], [[["taskChannel", "web"]], handlers]);
+  assert.deepEqual([calls, process.listenerCount("SIGINT")], [[["taskStream", "web"]], handlers]);
 });
 
 test("port-forward shares the port of 127.0.0.1 with no other program at ::1, and needs no IPv6", async (t) => {
@@ -282,7 +282,7 @@ test("port-forward shares the port of 127.0.0.1 with no other program at ::1, an
     t.mock.method(this, "address", () => ({ address: options.host, family: "IPv6", port: options.port }));
     return Reflect.apply(listen, this, [places.shift() ?? { host: "127.0.0.1", port: 0 }]);
   });
-  const service = { taskChannel: async () => channelTo({}) };
+  const service = { taskStream: async () => channelTo({}) };
   const printed = async (...operands: string[]) =>
     (await forwarding(service, async () => {}, operands)).stdout;
   places.push(taken);

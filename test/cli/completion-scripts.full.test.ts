@@ -11,7 +11,7 @@ import { weftProgram } from "./weft-program.ts";
 
 const service = {
   networks: () => ["web", "back"].map((Name) => ({ ...sampleNetwork, Name })),
-  sandboxes: () => ["db", "dns"].map((Name) => ({ ...sampleSummary, Name })),
+  containers: () => ["db", "dns"].map((Name) => ({ ...sampleSummary, Name })),
 };
 
 /** Commands that print the candidates of a shell for each line. */

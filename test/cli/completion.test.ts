@@ -6,7 +6,7 @@ import { weft, weftAt } from "./cli-fixture.ts";
 const service = {
   networks: () => ["web", "back", "host"].map((Name) => ({ ...sampleNetwork, Name })),
   nodes: async () => ["east", "west"].map((Hostname) => ({ ...sampleNode, Hostname })),
-  sandboxes: () => ["db", "dns", "web-1"].map((Name) => ({ ...sampleSummary, Name })),
+  containers: () => ["db", "dns", "web-1"].map((Name) => ({ ...sampleSummary, Name })),
 };
 
 /** Command lines up to the cursor, the candidates, and the words that the shell adds. */
@@ -51,9 +51,13 @@ const table: readonly (readonly [typed: string, offered: string, shellWords?: st
   ["logs d", "db dns"],
   ["logs db ", ""],
   ["sandbox inspect w", "web-1"],
+  ["container cr", "create"],
+  ["container stop w", "web-1"],
+  ["container ps --all-n", "--all-nodes"],
+  ["create --network b", "back"],
   [
     "plan ",
-    "network policy flows ui graph run exec ps logs port port-forward top inspect attach start stop restart kill wait rm sandbox image login logout volume cluster node service stack secret config plan drift status trace doctor capture stats events metrics up down daemon store info context engine lab version completion help",
+    "network policy flows ui graph run create exec ps logs port port-forward top inspect attach start stop restart kill wait rm container sandbox image login logout volume cluster node service stack secret config plan drift status trace doctor capture stats events metrics up down daemon store info context engine lab version completion help",
   ],
   ["plan -", "--format --help"],
   ["plan network rm b", "back"],

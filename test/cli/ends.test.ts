@@ -20,7 +20,7 @@ const streaming: Partial<AllOperations> = {
     yield sampleEvent(1);
     await never(signal);
   },
-  async *logs(_sandbox, { signal }) {
+  async *logs(_container, { signal }) {
     yield Buffer.from(logLine);
     await never(signal);
   },
@@ -52,7 +52,7 @@ suite("how weft ends", () => {
           async *events({ signal }) {
             for (let number = 1; !signal.aborted; number++) yield sampleEvent(number);
           },
-          async *logs(_sandbox, { signal }) {
+          async *logs(_container, { signal }) {
             while (!signal.aborted) yield Buffer.from(logLine.repeat(30));
           },
         }).service,

@@ -35,7 +35,9 @@ function leavesOf(command: Command, path: readonly string[]): readonly Leaf[] {
 
 /** The exit status for a wrong command line. */
 const wrongUsage = ({ path }: Leaf): number =>
-  ["run", "exec", "lab exec", "service exec"].includes(path.join(" ")) ? 125 : 2;
+  ["run", "exec", "container run", "container exec", "lab exec", "service exec"].includes(path.join(" "))
+    ? 125
+    : 2;
 
 /** Enough operands for the command. */
 function operandsOf({ command }: Leaf): readonly string[] {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
-import type { Network, Node, SandboxSummary } from "../../src/api/index.ts";
+import type { ContainerSummary, Network, Node } from "../../src/api/index.ts";
 import { type AllOperations, sampleNetwork, sampleNode, sampleSummary } from "../api/fake-service.ts";
 import { repositoryFolder } from "../fixture-file.ts";
 import { weft } from "./cli-fixture.ts";
@@ -23,7 +23,7 @@ const networks: readonly Network[] = [
   },
 ];
 
-const sandboxes: readonly SandboxSummary[] = [
+const containers: readonly ContainerSummary[] = [
   sampleSummary,
   {
     ...sampleSummary,
@@ -57,10 +57,10 @@ const nodes: readonly Node[] = [
 const service: Partial<AllOperations> = {
   networks: () => networks,
   nodes: async () => nodes,
-  sandboxes: () => sandboxes,
+  containers: () => containers,
   plan: async () => ({
     Status: 201,
-    Answer: { Id: "1f", Warnings: [] },
+    Response: { Id: "1f", Warnings: [] },
     Steps: [
       { Step: "create", Object: "link br-1f1f1f1f1f1f", Value: { kind: "bridge", mtu: 1500 } },
       { Step: "change", Object: "sysctl net.ipv4.ip_forward", Value: "1" },
@@ -121,10 +121,10 @@ const files: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ["ps", "--format", "{{.ID}} {{.CreatedAt}} {{.RunningFor}}"],
     ["sandbox", "ls"],
   ],
-  "sandbox-inspect": [
-    ["sandbox", "inspect", "db"],
+  "container-inspect": [
+    ["container", "inspect", "db"],
     [
-      "sandbox",
+      "container",
       "inspect",
       "--format",
       "{{.State.Status}} {{.State.ExitCode}} {{.Config.Command.Args}}",
@@ -183,6 +183,7 @@ const files: Readonly<Record<string, readonly (readonly string[])[]>> = {
     ["help", "network", "ls"],
     ["run", "--help"],
     ["exec", "--help"],
+    ["container", "--help"],
     ["sandbox", "create", "--help"],
     ["plan", "--help"],
     ["up", "--help"],

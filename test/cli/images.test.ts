@@ -33,7 +33,7 @@ for (const [line, ...expected] of [
   ["volume prune -af --filter label=a", ["pruneVolumes", { label: ["a"] }]],
   ["secret create -l a=b key -", ["createSecret", { Name: "key", Labels: { a: "b" }, Data: hello }]],
   ["config create site -", ["createConfig", { Name: "site", Labels: {}, Data: hello }]],
-  ["rm -fv web", ["removeSandbox", "web", { force: true }]],
+  ["rm -fv web", ["removeContainer", "web", { force: true }]],
   ["config rm site", ["removeConfig", "site"]],
 ] satisfies (readonly [string, ...Call[]])[])
   test(`the requests of weft ${line}`, async () => {
@@ -121,14 +121,14 @@ async function loggedIn(t: TestContext) {
 test("a login that the registry accepts is kept for the user alone, and goes only to this registry", async (t) => {
   const env = await loggedIn(t);
   const file = join(env.HOME, ".config/weft/auth.json");
-  const checkLogin = () => Promise.reject(new WeftError("LOGIN_REFUSED", "no"));
-  assert.equal((await typed("login -u bob -p x example.org", { env, service: { checkLogin } })).status, 1);
+  const checkAuth = () => Promise.reject(new WeftError("LOGIN_FAILED", "no"));
+  assert.equal((await typed("login -u bob -p x example.org", { env, service: { checkAuth } })).status, 1);
   assert.equal(statSync(file).mode & 0o777, 0o600);
   const requestOf = async (image: string) => (await typed(`pull ${image}`, { env })).calls[0]?.[1];
   assert.deepEqual(await requestOf("example.org/a"), {
     Name: "example.org/a",
     IfMissing: false,
-    Login: login,
+    AuthConfig: login,
   });
   assert.deepEqual(await requestOf("example.com/a"), { Name: "example.com/a", IfMissing: false });
   await typed("logout example.org", { env });
@@ -164,17 +164,21 @@ async function deployed(options: string, env: NonNullable<Use["env"]>) {
 
 test("a deployment shares a login only on request", async (t) => {
   const env = await loggedIn(t);
-  for (const [options, ShareLogins, Resolve] of [
+  for (const [options, WithRegistryAuth, Resolve] of [
     ["", false, "always"],
     ["--with-registry-auth --resolve-image changed ", true, "changed"],
   ] as const)
-    assert.deepEqual((await deployed(options, env)).Registries, { Logins: [login], ShareLogins, Resolve });
+    assert.deepEqual((await deployed(options, env)).Registries, {
+      AuthConfigs: [login],
+      WithRegistryAuth,
+      Resolve,
+    });
   assert.match((await deployed("--with-registry-auth ", stranger)).stderr, /no login at example.org/);
 });
 
 test("only --discovery-socket replaces Docker's socket, and nothing else", async () => {
   const sources = async (options: string) =>
-    (await deployed(options, stranger)).Services[0]?.Sandbox.Command.Mounts.map(({ Source }) => Source);
+    (await deployed(options, stranger)).Services[0]?.Container.Command.Mounts.map(({ Source }) => Source);
   assert.deepEqual(await sources(""), ["/var/run/docker.sock", "/srv"]);
   assert.deepEqual(await sources("--discovery-socket "), ["/run/weft/discovery/docker.sock", "/srv"]);
 });
@@ -191,7 +195,7 @@ test("stack config prints the files as one, and needs no daemon", async (t) => {
 });
 
 test("an update to the image that a service has says how to get a new build", async () => {
-  const Spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image: "mine" } } });
+  const Spec = ServiceSpec.parse({ Name: "web", Container: { Command: { Image: "mine" } } });
   const service = { service: async () => ({ ...sampleWebService, Spec }) };
   for (const [options, isTold] of [
     ["--image mine", true],
@@ -220,7 +224,7 @@ test("service create suggests --rootfs only when the image is the problem", asyn
     assert.equal(await suggests({ service, tasks }), State === "rejected");
   }
   for (const Image of ["sh", `sh@sha256:${"0".repeat(64)}`]) {
-    const Spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image } } });
+    const Spec = ServiceSpec.parse({ Name: "web", Container: { Command: { Image } } });
     const service = async () => ({ ...sampleWebService, Spec });
     const createService = async () => ({ Id: sampleWebService.Id, Version: 1, Warnings: ["x"] });
     assert.equal(await suggests({ service, createService }, "-d"), Image === "sh");

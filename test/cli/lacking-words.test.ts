@@ -12,7 +12,7 @@ const subcommand = (command: Command, word: string) =>
   command.commands.find((one) => one.name() === word || one.aliases().includes(word));
 
 /** The first words that weft turns into other commands. The tests below try each. */
-const otherForms = ["container", "images", "import", "load", "pull", "rmi", "tag"];
+const otherForms = ["images", "import", "load", "pull", "rmi", "tag"];
 
 // Each line of the fixture has a command of Docker 28's client, and the subcommands and options that its help lists.
 test("each word of Docker is either known to weft or has advice", () => {
@@ -35,6 +35,8 @@ test("each word of Docker is either known to weft or has advice", () => {
 for (const [line, message] of [
   ["push nginx", /^weft: unknown command 'push': weft only runs images: .*or Buildah\n$/],
   ["container pause web", /^weft: unknown command 'pause': use weft kill/],
+  ["container ls --latest", /^weft: unknown option '--latest': weft ps -a/],
+  ["container create --volumes-from db nginx", /^weft: unknown option '--volumes-from': .*-v/],
   ["compose up", /^weft: unknown command 'compose': use weft stack deploy/],
   ["swarm unlock", /^weft: unknown command 'unlock': weft does not lock/],
   ["swarm init --autolock=true", /^weft: unknown option '--autolock': weft does not lock/],
@@ -69,6 +71,19 @@ for (const [docker, own] of [
   ["service update web -d --env-add A=1 -- httpd -d", "service update -d --env A=1 web httpd -d"],
   ["stack rm --detach=false shop", "stack rm shop"],
   ["container ls -a", "ps -a"],
+  ["container ps", "ps"],
+  ["container list -q", "ps -q"],
+  ["container remove -f db", "rm -f db"],
+  ["container inspect db", "inspect --type container db"],
+  ["container run -d --rootfs / true --rm", "run -d --rootfs / true --rm"],
+  ["container create --rootfs / true -d", "create --rootfs / true -d"],
+  ["container start db", "start db"],
+  ["container restart db", "restart db"],
+  ["container kill -s HUP db", "kill -s HUP db"],
+  ["container wait db", "wait db"],
+  ["container logs db", "logs db"],
+  ["container port db", "port db"],
+  ["container top db", "top db"],
   ["images", "image ls"],
   ["import box.tar box", "image import box.tar box"],
   ["load -i box.tar", "image load -i box.tar"],

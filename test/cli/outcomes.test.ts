@@ -34,7 +34,7 @@ test("an error message with line breaks is printed on one line", async () => {
 
 test("run ends with 125 after an error of the daemon", async () => {
   const { status } = await weft(["run", "-d", "--rootfs", "/", "true"], {
-    service: { createSandbox: refuse },
+    service: { createContainer: refuse },
   });
   assert.equal(status, 125);
 });
@@ -45,11 +45,11 @@ for (const [code, expected] of [
   ["LAUNCH", 125],
 ] as const) {
   test(`run -d ends with ${expected} after the daemon's error ${code}`, async () => {
-    const createSandbox = async () => {
+    const createContainer = async () => {
       throw new WeftError(code, "it does not start");
     };
     const { status, stderr } = await weft(["run", "-d", "--rootfs", "/", "/bin/true"], {
-      service: { createSandbox },
+      service: { createContainer },
     });
     assert.deepEqual([status, stderr], [expected, "weft: it does not start\n"]);
   });
@@ -150,7 +150,7 @@ test("the command to join protects the brackets of an IPv6 address from the shel
 test("plan reports the error that the command would have", async () => {
   const plan = async () => ({
     Status: 404,
-    Answer: { message: "network db not found", code: "X" },
+    Response: { message: "network db not found", code: "X" },
     Steps: [],
   });
   const { status, stdout, stderr } = await weft(["plan", "network", "rm", "db"], { service: { plan } });
@@ -169,19 +169,19 @@ test("drift prints differences and ends with 1, or prints nothing and ends with 
 test("drift says in a few words what differs, however long the values are", async () => {
   const table = { kind: "nft-table", definition: { chains: "x".repeat(20_000) } };
   const drift = async () => [
-    { Drift: "missing" as const, Object: "nft-table host inet weft", UsedBy: [], Wanted: table },
+    { Drift: "missing" as const, Object: "nft-table host inet weft", UsedBy: [], Expected: table },
     {
       Drift: "changed" as const,
       Object: "nft-table host ip weft",
       UsedBy: ["sandbox web"],
-      Wanted: table,
+      Expected: table,
       Found: { kind: "nft-table", definition: {} },
     },
     {
       Drift: "changed" as const,
       Object: "link host up0",
       UsedBy: ["network lan"],
-      Wanted: { kind: "link", mtu: 1500 },
+      Expected: { kind: "link", mtu: 1500 },
       Found: { kind: "link", mtu: 1400, alias: "x" },
     },
   ];
@@ -201,7 +201,7 @@ test("drift says in a few words what differs, however long the values are", asyn
 });
 
 test("drift --repair ends with 1 if something could not be repaired", async () => {
-  const repair = async () => ({ Repaired: ["link a"], Unrepaired: [{ What: "link b", Error: "EBUSY" }] });
+  const repair = async () => ({ Repaired: ["link a"], Unrepaired: [{ Resource: "link b", Error: "EBUSY" }] });
   const { status, stdout, stderr } = await weft(["drift", "--repair"], { service: { repair } });
   assert.deepEqual([status, stdout, stderr], [1, "repaired link a\n", "weft: cannot repair link b: EBUSY\n"]);
 });
@@ -246,8 +246,8 @@ test("logs prints output unchanged", async () => {
 });
 
 test("wait prints the word unknown for an unknown exit status", async () => {
-  const waitSandbox = async (name: string) => ({ StatusCode: name === "a" ? 3 : null });
-  const { status, stdout } = await weft(["wait", "a", "b"], { service: { waitSandbox } });
+  const waitContainer = async (name: string) => ({ StatusCode: name === "a" ? 3 : null });
+  const { status, stdout } = await weft(["wait", "a", "b"], { service: { waitContainer } });
   assert.deepEqual([status, stdout], [0, "3\nunknown\n"]);
 });
 
@@ -297,8 +297,8 @@ test("down ends no process of its own container in place of a daemon in another 
       RootDir: "/not/there",
       RunDir: "/not/there",
       Networks: 0,
-      Sandboxes: 0,
-      SandboxesRunning: 0,
+      Containers: 0,
+      ContainersRunning: 0,
       StartedAt: "2026-11-21T11:00:00Z",
       MemoryBytes: 1,
       StoreRevision: 1,
@@ -317,7 +317,7 @@ test("down ends no process of its own container in place of a daemon in another 
 
 test("a plan lists each step once, also if the command names a thing twice", async () => {
   const Steps = [{ Step: "signal", Object: "process 7", Value: { signal: "SIGKILL" } }] as const;
-  const plan = async () => ({ Status: 204, Answer: null, Steps: [...Steps] });
+  const plan = async () => ({ Status: 204, Response: null, Steps: [...Steps] });
   const { stdout } = await weft(["plan", "-f", "{{.Object}}", "rm", "-f", "web", "web"], {
     service: { plan },
   });

@@ -16,9 +16,9 @@ const names = [
 ];
 
 const service = {
-  sandboxes: () => names.map((Name) => ({ ...sampleSummary, Name })),
-  sandboxProcesses: async (name: string) => {
-    if (!names.includes(name)) throw new WeftError("SANDBOX_NOT_FOUND", `no such sandbox: ${name}`);
+  containers: () => names.map((Name) => ({ ...sampleSummary, Name })),
+  containerProcesses: async (name: string) => {
+    if (!names.includes(name)) throw new WeftError("CONTAINER_NOT_FOUND", `no such sandbox: ${name}`);
     return [];
   },
 };
@@ -35,6 +35,6 @@ for (const [name, used, message] of [
 ] as const)
   test(`${name} in the place of a sandbox means ${used}`, async () => {
     const { stderr, calls } = await weft(["top", name], { service });
-    assert.equal(calls.findLast(([operation]) => operation === "sandboxProcesses")?.[1], used);
+    assert.equal(calls.findLast(([operation]) => operation === "containerProcesses")?.[1], used);
     assert.match(stderr, message);
   });

@@ -18,7 +18,7 @@ test("a wrong file changes nothing, and the daemon's reasons get their lines", a
   );
   const problems = ["policy db: tests.0: the test fails", "policy other: tests.0: this too"];
   const applyPolicies = () =>
-    Promise.reject(new WeftError("POLICY_REFUSED", "refused", { details: { problems } }));
+    Promise.reject(new WeftError("POLICY_REJECTED", "refused", { details: { problems } }));
   const { status, stderr } = await weft(apply, { input, service: { applyPolicies } });
   assert.deepEqual([status, stderr], [1, `weft: stdin:6: ${problems[0]}\nweft: ${problems[1]}\n`]);
 });
@@ -27,8 +27,8 @@ test("apply names the nodes that may lack the change, and a dry run the connecti
   const report = {
     Changes: [{ Name: "db", Action: "updated" as const }],
     Warnings: ["policy db: select: nobody"],
-    Unreached: [{ Node: "west", Reason: "it is down" }],
-    Cut: [sampleFlow],
+    UnreachableNodes: [{ Node: "west", Reason: "it is down" }],
+    DroppedFlows: [sampleFlow],
   };
   const use = { input, service: { applyPolicies: async () => report } };
   const real = await weft(apply, use);
@@ -64,7 +64,7 @@ test("the list, the matrix and the flows are tables", async () => {
 
 test("missing flows are warnings, and a name cannot control the terminal", async () => {
   const reports: FlowReport[] = [
-    { ...sampleFlow, To: { Kind: "outside", Name: "a\u001b[2J\nb", Address: "" } },
+    { ...sampleFlow, To: { Kind: "external", Name: "a\u001b[2J\nb", Address: "" } },
     { Type: "lost", Node: "east", Source: "web", Count: 9 },
     { Type: "missing", Node: "west", Reason: "it is down" },
   ];
@@ -75,7 +75,7 @@ test("missing flows are warnings, and a name cannot control the terminal", async
 
 test("a suggestion allows the flows, and closes all else", () => {
   const { From: api, To: db } = sampleFlow;
-  const outside = (Name: string, Address = Name): FlowEnd => ({ Kind: "outside", Name, Address });
+  const outside = (Name: string, Address = Name): FlowEnd => ({ Kind: "external", Name, Address });
   const flow = (From: FlowEnd, To: FlowEnd, more: Partial<Flow>): Flow => ({
     ...sampleFlow,
     From,

@@ -85,7 +85,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
     2,
     "option '--gw-priority <number>' argument 'x' is invalid. It should be a whole number; see `weft network connect --help`",
   ],
-  ["network connect web", 2, "missing required argument 'sandbox'; see `weft network connect --help`"],
+  ["network connect web", 2, "missing required argument 'container'; see `weft network connect --help`"],
   [
     "network prune --filter x",
     2,
@@ -229,7 +229,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
     "option '--log-opt <key=value>' argument 'max-file=x' is invalid. It should be a whole number, 0 or more; see `weft run --help`",
   ],
   ["run -it --rootfs / true", 125, "the input device is not a TTY"],
-  ["exec", 125, "missing required argument 'sandbox'; see `weft exec --help`"],
+  ["exec", 125, "missing required argument 'container'; see `weft exec --help`"],
   ["exec db", 125, "missing required argument 'command'; see `weft exec --help`"],
   ["exec -it db true", 125, "the input device is not a TTY"],
   ["exec -d db true", 125, "unknown option '-d': weft exec always runs in the foreground"],
@@ -245,7 +245,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
     "option '--pid <pid>' argument 'x' is invalid. It should be a whole number, 0 or more; see `weft sandbox create --help`",
   ],
   ["sandbox create --pid 0", 2, "invalid --pid 0: it should be the number of a process"],
-  ["sandbox rm", 2, "missing required argument 'sandbox'; see `weft sandbox rm --help`"],
+  ["sandbox rm", 2, "missing required argument 'container'; see `weft sandbox rm --help`"],
   [
     "stop -t x db",
     2,
@@ -273,7 +273,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
   [
     "drift --format {{.X}}",
     2,
-    "--format: no field .X: the fields are Drift, Object, UsedBy, Difference, Wanted, Found",
+    "--format: no field .X: the fields are Drift, Object, UsedBy, Difference, Expected, Found",
   ],
   [
     "events --format {{x}}",

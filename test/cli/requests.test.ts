@@ -1,22 +1,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { NetworkCreate, SandboxCreate } from "../../src/api/index.ts";
+import { ContainerCreate, NetworkCreate } from "../../src/api/index.ts";
 import type { Call } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
 const network = (request: object): Call => ["createNetwork", NetworkCreate.parse(request)];
-const sandbox = (request: object, start = true): Call => [
-  "createSandbox",
-  SandboxCreate.parse(request),
+const container = (request: object, start = true): Call => [
+  "createContainer",
+  ContainerCreate.parse(request),
   { start },
 ];
 /** The request for a sandbox that runs `true` in the current directory. */
 const command = (request: object, own: object = {}): Call =>
-  sandbox({ ...request, Command: { Args: ["true"], Rootfs: "/", WorkingDir: "/home/me/here", ...own } });
+  container({ ...request, Command: { Args: ["true"], Rootfs: "/", WorkingDir: "/home/me/here", ...own } });
 
 const plan = async () => ({
   Status: 200,
-  Answer: { Id: "1f", Warnings: [], NetworksDeleted: [] },
+  Response: { Id: "1f", Warnings: [], NetworksDeleted: [] },
   Steps: [],
 });
 
@@ -83,14 +83,14 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ],
   ["network rm -f web", ["removeNetwork", "web", { force: true }]],
   ["network prune -f --filter label=old", ["pruneNetworks", { label: ["old"] }]],
-  ["network connect web db", ["connect", "web", { Sandbox: "db" }]],
+  ["network connect web db", ["connect", "web", { Container: "db" }]],
   [
     "network connect --ip 10.1.0.9 --ip6 fd00::9 --alias a --alias b --gw-priority -5 -o k=v --link x:y --mac-address 02:00:00:00:00:01 --link-local-ip 169.254.1.1 web db",
     [
       "connect",
       "web",
       {
-        Sandbox: "db",
+        Container: "db",
         Aliases: ["a", "b"],
         Links: ["x:y"],
         IPv4Address: "10.1.0.9",
@@ -104,14 +104,14 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ],
   ["network expose web", ["exposeNetwork", "web"]],
   ["network unexpose web", ["unexposeNetwork", "web"]],
-  ["network disconnect web db", ["disconnect", "web", { Sandbox: "db", Force: false }]],
-  ["network disconnect -f web db", ["disconnect", "web", { Sandbox: "db", Force: true }]],
+  ["network disconnect web db", ["disconnect", "web", { Container: "db", Force: false }]],
+  ["network disconnect -f web db", ["disconnect", "web", { Container: "db", Force: true }]],
 
   ["run -d --rootfs / true", command({})],
   ["run -d --rootfs / -- true", command({})],
   [
     "run -d --rootfs / true --rm -d -- x",
-    sandbox({
+    container({
       Command: { Args: ["true", "--rm", "-d", "--", "x"], Rootfs: "/", WorkingDir: "/home/me/here" },
     }),
   ],
@@ -164,7 +164,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ],
   [
     'run -d --network name=web,"driver-opt=k=a,b","alias=x""y" --mount type=bind,"source=/a,b",target=/c --rootfs / true',
-    sandbox({
+    container({
       Networks: [{ Network: "web", DriverOpts: { k: "a,b" }, Aliases: ['x"y'] }],
       Command: {
         Args: ["true"],
@@ -234,10 +234,10 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
       },
     ),
   ],
-  ["run -d --rootfs img true", sandbox({ Command: { Args: ["true"], Rootfs: "/home/me/here/img" } })],
+  ["run -d --rootfs img true", container({ Command: { Args: ["true"], Rootfs: "/home/me/here/img" } })],
   [
     "run -d --rootfs /img -w /srv --read-only true",
-    sandbox({ Command: { Args: ["true"], Rootfs: "/img", WorkingDir: "/srv", ReadonlyRootfs: true } }),
+    container({ Command: { Args: ["true"], Rootfs: "/img", WorkingDir: "/srv", ReadonlyRootfs: true } }),
   ],
   [
     "run -d -u 1:2 --cap-add NET_ADMIN --cap-drop ALL --privileged --rootfs / true",
@@ -256,31 +256,31 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     command({ RestartPolicy: { Name: "unless-stopped" }, LogConfig: { MaxSize: 65536, MaxFile: 5 } }),
   ],
 
-  ["sandbox create", sandbox({}, false)],
+  ["sandbox create", container({}, false)],
   [
     "sandbox create --netns ns/blue --name blue --network web",
-    sandbox({ Name: "blue", Netns: "/home/me/here/ns/blue", Networks: [{ Network: "web" }] }, false),
+    container({ Name: "blue", Netns: "/home/me/here/ns/blue", Networks: [{ Network: "web" }] }, false),
   ],
-  ["sandbox create --pid 42", sandbox({ Netns: "/proc/42/ns/net" }, false)],
-  ["sandbox ls -f name=x", ["sandboxes", { name: ["x"] }, { all: true }]],
-  ["sandbox inspect db", ["sandbox", "db"]],
-  ["sandbox rm -f a b", ["removeSandbox", "a", { force: true }], ["removeSandbox", "b", { force: true }]],
-  ["ps", ["sandboxes", {}, { all: false }]],
-  ["ps -a --filter status=exited", ["sandboxes", { status: ["exited"] }, { all: true }]],
-  ["rm db", ["removeSandbox", "db", { force: false }]],
-  ["start a b", ["startSandbox", "a"], ["startSandbox", "b"]],
-  ["stop db", ["stopSandbox", "db", { timeout: undefined }]],
-  ["stop -t 0 db", ["stopSandbox", "db", { timeout: 0 }]],
-  ["restart --time=5 db", ["restartSandbox", "db", { timeout: 5 }]],
-  ["kill db", ["killSandbox", "db", { signal: "SIGKILL" }]],
-  ["kill -s HUP a b", ["killSandbox", "a", { signal: "HUP" }], ["killSandbox", "b", { signal: "HUP" }]],
-  ["wait a", ["waitSandbox", "a", { start: false }]],
+  ["sandbox create --pid 42", container({ Netns: "/proc/42/ns/net" }, false)],
+  ["sandbox ls -f name=x", ["containers", { name: ["x"] }, { all: true }]],
+  ["sandbox inspect db", ["container", "db"]],
+  ["sandbox rm -f a b", ["removeContainer", "a", { force: true }], ["removeContainer", "b", { force: true }]],
+  ["ps", ["containers", {}, { all: false }]],
+  ["ps -a --filter status=exited", ["containers", { status: ["exited"] }, { all: true }]],
+  ["rm db", ["removeContainer", "db", { force: false }]],
+  ["start a b", ["startContainer", "a"], ["startContainer", "b"]],
+  ["stop db", ["stopContainer", "db", { timeout: undefined }]],
+  ["stop -t 0 db", ["stopContainer", "db", { timeout: 0 }]],
+  ["restart --time=5 db", ["restartContainer", "db", { timeout: 5 }]],
+  ["kill db", ["killContainer", "db", { signal: "SIGKILL" }]],
+  ["kill -s HUP a b", ["killContainer", "a", { signal: "HUP" }], ["killContainer", "b", { signal: "HUP" }]],
+  ["wait a", ["waitContainer", "a", { start: false }]],
   ["logs db", ["logs", "db", { follow: false }]],
   ["logs -f --tail 0 db", ["logs", "db", { tail: 0, follow: true }]],
   ["logs --since 10m --until 5 db", ["logs", "db", { since: "10m", until: "5", follow: false }]],
-  ["top a", ["sandboxProcesses", "a"]],
-  ["port a", ["sandbox", "a"]],
-  ["inspect a", ["sandbox", "a"]],
+  ["top a", ["containerProcesses", "a"]],
+  ["port a", ["container", "a"]],
+  ["inspect a", ["container", "a"]],
   ["logs -n all db", ["logs", "db", { follow: false }]],
   ["events", ["events", { filters: {} }]],
   [
@@ -362,7 +362,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
       "plan",
       {
         Method: "POST",
-        Path: "/v1/sandboxes?start=true",
+        Path: "/v1/containers?start=true",
         Body: {
           Networks: [{ Network: "web" }],
           Command: {
@@ -378,8 +378,8 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ],
   [
     "plan stop -t 1 a b",
-    ["plan", { Method: "POST", Path: "/v1/sandboxes/a/stop?timeout=1" }],
-    ["plan", { Method: "POST", Path: "/v1/sandboxes/b/stop?timeout=1" }],
+    ["plan", { Method: "POST", Path: "/v1/containers/a/stop?timeout=1" }],
+    ["plan", { Method: "POST", Path: "/v1/containers/b/stop?timeout=1" }],
   ],
   ["plan network prune", ["plan", { Method: "POST", Path: "/v1/networks/prune" }]],
 ];

@@ -79,7 +79,7 @@ test("what only a worker says about the cluster has the worker's name", async ()
 test("a node's text makes no line of its own, and widens no other row", async () => {
   const Items = [{ ...sampleSummary, Id: "a\nb", Status: "x".repeat(5000) }, sampleSummary];
   const event = { ...sampleEvent(1), Action: "a\nb" };
-  const service = { clusterSandboxes: async () => [{ Node: "west", Items }], events: () => inTurn([event]) };
+  const service = { clusterContainers: async () => [{ Node: "west", Items }], events: () => inTurn([event]) };
   const linesOf = async (...argv: string[]) => (await weft(argv, { service })).stdout.trimEnd().split("\n");
   assert.equal((await linesOf("ps", "--all-nodes", "-q")).length, 2);
   assert.deepEqual(await linesOf("events", "--format", "{{.Action}}"), ["a\\x0ab"]);

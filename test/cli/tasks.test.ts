@@ -69,8 +69,8 @@ test("a template shows a task's image and ports, if it has any", async () => {
 
 test("service ls shows networks, and shortens a command unless --no-trunc is given", async () => {
   const { Spec } = sampleWebService;
-  const Sandbox = { ...Spec.Sandbox, Command: { ...Spec.Sandbox.Command, Args: ["x".repeat(40)] } };
-  const service = { services: async () => [{ ...sampleWebService, Spec: { ...Spec, Sandbox } }] };
+  const Container = { ...Spec.Container, Command: { ...Spec.Container.Command, Args: ["x".repeat(40)] } };
+  const service = { services: async () => [{ ...sampleWebService, Spec: { ...Spec, Container } }] };
   assert.match((await weft(["service", "ls"], { service })).stdout, / x{29}… +app /);
   assert.match((await weft(["service", "ls", "--no-trunc"], { service })).stdout, / x{40} +app /);
 });
@@ -78,14 +78,14 @@ test("service ls shows networks, and shortens a command unless --no-trunc is giv
 const fails = (code: ErrorCode) => (): never => {
   throw new WeftError(code, "use node1");
 };
-const noSandbox = {
-  sandbox: fails("SANDBOX_NOT_FOUND"),
+const noContainer = {
+  container: fails("CONTAINER_NOT_FOUND"),
   network: fails("NETWORK_NOT_FOUND"),
   image: fails("IMAGE_NOT_FOUND"),
   volume: fails("VOLUME_NOT_FOUND"),
 };
 const onlyTasks = {
-  ...noSandbox,
+  ...noContainer,
   service: fails("SERVICE_NOT_FOUND"),
   node: fails("NODE_NOT_FOUND"),
   secret: fails("SECRET_NOT_FOUND"),
@@ -93,16 +93,16 @@ const onlyTasks = {
 };
 
 for (const [line, service, printed] of [
-  ["-f {{.Spec.Name}} web", noSandbox, /^web\n$/],
+  ["-f {{.Spec.Name}} web", noContainer, /^web\n$/],
   ["-f {{.Spec.Name}} --type service web", {}, /^web\n$/],
   ["-f {{.Node}} web.1", onlyTasks, /^east\n$/],
   ["-f {{.Node}} web.2", onlyTasks, /no such object: web.2\n$/],
   [
     "web",
-    { ...noSandbox, service: fails("NOT_IN_CLUSTER") },
+    { ...noContainer, service: fails("NOT_IN_CLUSTER") },
     /no such sandbox, network, image or volume: web\n$/,
   ],
-  ["web", { ...noSandbox, service: fails("NOT_A_MANAGER") }, /only managers know services, .*use node1\n$/],
+  ["web", { ...noContainer, service: fails("NOT_A_MANAGER") }, /only managers know services, .*use node1\n$/],
 ] as const)
   test(`weft inspect ${line} prints ${printed}`, async () => {
     const { stdout, stderr } = await weft(["inspect", ...line.split(" ")], { service });

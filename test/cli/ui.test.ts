@@ -77,7 +77,7 @@ test("without a daemon, ui and graph print only why", async () => {
 
 test("graph prints the whole map, warns of what it lacks, and prints none after an error", async () => {
   const service = daemonOf(sampleCluster);
-  const refuse = () => Promise.reject(new WeftError("NODE_SILENT", "not now"));
+  const refuse = () => Promise.reject(new WeftError("NODE_UNREACHABLE", "not now"));
   assert.match(
     (await weft(["graph", "--for", "0s"], { service })).stdout,
     /^digraph.*label="shop_back".*podman.*5432\/tcp denied/s,

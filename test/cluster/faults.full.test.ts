@@ -20,7 +20,7 @@ const containersOfNode = 17;
 const manyChanges = 50;
 
 /** What a client may get for an answer while a daemon or the manager is away. */
-const expected = ["DAEMON_UNREACHABLE", "ANSWER_LOST", "MANAGER_UNREACHABLE"] as const;
+const expected = ["DAEMON_UNREACHABLE", "RESPONSE_LOST", "MANAGER_UNREACHABLE"] as const;
 
 const namesOn = (node: TestNode) =>
   Array.from({ length: containersOfNode }, (_, number) => `box${number}-${node.name}`);
@@ -64,10 +64,10 @@ class Bustle {
 /** Creates the container, or removes it if it exists. */
 async function change({ client }: TestNode, Name: string): Promise<void> {
   try {
-    await client.createSandbox({ Name, Networks: [{ Network: "app" }] });
+    await client.createContainer({ Name, Networks: [{ Network: "app" }] });
   } catch (error) {
-    if (!isWeftError(error, "SANDBOX_EXISTS")) throw error;
-    await client.removeSandbox(Name);
+    if (!isWeftError(error, "CONTAINER_EXISTS")) throw error;
+    await client.removeContainer(Name);
   }
 }
 
@@ -141,7 +141,7 @@ function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) =>
     await lab.ok("heal");
     await Promise.all(nodes.map((node) => node.remove()));
     for (const { client } of nodes)
-      for (const { Name } of await client.sandboxes({ all: true })) await client.removeSandbox(Name);
+      for (const { Name } of await client.containers({ all: true })) await client.removeContainer(Name);
     // After lost packets, TCP may pause for longer than the manager waits for a node's addresses.
     let refusal = "";
     await until(

@@ -147,7 +147,10 @@ async function privateImage(scene: ClusterScene, { program }: TestEngine): Promi
     ];
     const tell = "echo $(stat -c %u:%a /run/secrets/key) $(cat /run/secrets/key) $(ls /data); exec sleep 999";
     assert.doesNotMatch(await weft([...create, ...settings, image, "sh", "-c", tell]), /warning/);
-    assert.equal((await one.client.service("private")).Spec.Sandbox.Command.Image, `${image}@${made.digest}`);
+    assert.equal(
+      (await one.client.service("private")).Spec.Container.Command.Image,
+      `${image}@${made.digest}`,
+    );
     assert.match(await one.ok("service", "logs", "private"), /\| 7:400 hush seed$/);
     assert.equal(await shell(scene.lab, two, `${program} volume ls -q --filter label=a=b`), "kept");
   });

@@ -63,7 +63,7 @@ clusterTest(
     assert.equal(await fromPod("http://web-2.default/"), "web-2");
     const run = ["weft", "run", "--rm", "--network", "pods", "--rootfs", "/", "busybox"];
     assert.equal(await lab.ok("exec", three.name, ...run, ...fetch, "http://web-1.default/"), "web-1");
-    const { IPAddress } = (await one.client.sandbox("web-1.default")).Networks.pods ?? {};
+    const { IPAddress } = (await one.client.container("web-1.default")).Networks.pods ?? {};
     const ctr = ["ctr", "run", "--rm", "--cni", "--snapshotter", "native", "localhost/box:1", "t1"];
     assert.equal(await lab.ok("exec", two.name, ...ctr, ...fetch, `http://${IPAddress}/`), "web-1");
 
@@ -81,6 +81,6 @@ clusterTest(
 
     await kube("delete", "pod", "web-1", "web-2");
     for (const { client } of [one, two])
-      await until("the pods are gone", async () => (await client.sandboxes()).length === 0);
+      await until("the pods are gone", async () => (await client.containers()).length === 0);
   },
 );

@@ -111,7 +111,7 @@ unnoticed("a second manager moves the records to etcd, and every manager answers
   assert.match(stderr, /two managers are worse than one/);
   await two.ok("node", "promote", "node3");
   await byLeadership([one, two, three]);
-  assert.equal((await three.client.cluster()).Quorum.MayLose, 1);
+  assert.equal((await three.client.cluster()).Quorum.FaultTolerance, 1);
   await three.ok("network", "create", "-d", "overlay", "other");
   assert.match(await two.refusal("network", "create", "-d", "overlay", "other"), /already exists/);
   assert.match((await three.weft("service", "logs", "-n", "1", "steady")).stderr, /@node4 \| .*response:200/);

@@ -112,7 +112,7 @@ clusterTest(
     );
     const inTask = new TestContainer(
       two,
-      await two.client.sandbox(tasks.find(({ Node }) => Node === two.name)?.Name ?? ""),
+      await two.client.container(tasks.find(({ Node }) => Node === two.name)?.Name ?? ""),
     );
     await untilReached(
       inTask,

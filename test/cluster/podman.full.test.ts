@@ -42,7 +42,7 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
       assert.match(await sh("podman exec web ifconfig eth0"), /Bcast:10\.\S+\.255/);
       await until(
         "weft has the label",
-        async () => (await node.client.sandbox("web")).Labels.tier === "front",
+        async () => (await node.client.container("web")).Labels.tier === "front",
       );
       assert.equal(await node.ok("ps", "--format", "{{.Names}} {{.Engine}}"), "web podman");
 

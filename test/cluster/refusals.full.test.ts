@@ -96,7 +96,7 @@ clusterTest("what a cluster cannot do is refused in words, and changes nothing",
   const another = [..."run -d --name another --network app --rootfs /var/lib/rootfs true".split(" ")];
   assert.match(await two.refusal(...another), /no available IPv4 addresses/);
   assert.deepEqual(
-    (await two.client.sandboxes({ all: true })).map(({ Name }) => Name),
+    (await two.client.containers({ all: true })).map(({ Name }) => Name),
     ["last"],
   );
   await last[0]?.remove();

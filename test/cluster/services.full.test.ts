@@ -90,7 +90,7 @@ clusterTest(
     const [{ Name = "" } = {}] = await one.client.tasks("web");
     await lab.ok("exec", one.name, "weft", "exec", Name, "touch", "/tmp/well");
     assert.deepEqual(await addresses(client, "tasks.web", 1), [
-      (await one.client.sandbox(Name)).Networks.app?.IPAddress,
+      (await one.client.container(Name)).Networks.app?.IPAddress,
     ]);
     await until(
       "no check that took too long is left",

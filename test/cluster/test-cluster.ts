@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { WeftClient } from "../../src/api/client/index.ts";
-import type { Sandbox } from "../../src/api/index.ts";
+import type { Container } from "../../src/api/index.ts";
 import type { LabNode } from "../../src/lab/index.ts";
 import { type Ended, runWeft } from "../cli/weft-program.ts";
 import { Agent, agentCommand, agentProcessOf } from "../e2e/agent.ts";
@@ -62,9 +62,9 @@ export class TestPlace {
 export class TestContainer extends TestPlace {
   readonly name: string;
   readonly node: TestNode;
-  readonly #networks: Sandbox["Networks"];
+  readonly #networks: Container["Networks"];
 
-  constructor(node: TestNode, { Name, SandboxKey, Networks }: Sandbox) {
+  constructor(node: TestNode, { Name, SandboxKey, Networks }: Container) {
     super(`/proc/${node.pid}/root${SandboxKey}`);
     this.node = node;
     this.name = Name;
@@ -148,7 +148,7 @@ export class TestNode extends TestPlace {
 
   /** Returns a running container. After a reboot, it has another network namespace. */
   async container(name: string): Promise<TestContainer> {
-    const container = new TestContainer(this, await this.client.sandbox(name));
+    const container = new TestContainer(this, await this.client.container(name));
     this.#containers.add(container);
     return container;
   }

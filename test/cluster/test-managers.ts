@@ -12,7 +12,7 @@ export async function byLeadership(
   let leaders: readonly TestNode[] = [];
   await until("one manager leads", async () => {
     const views = await Promise.all(managers.map(({ client }) => client.cluster().catch(() => undefined)));
-    leaders = managers.filter((_, at) => views[at]?.Quorum.Leads);
+    leaders = managers.filter((_, at) => views[at]?.Quorum.Leader);
     return leaders.length === 1 && views.every((view) => view?.Quorum.Reached);
   });
   const [leader] = leaders;
@@ -35,6 +35,6 @@ export function killManager(lab: TestLab, node: TestNode): void {
 
 /** Creates a sandbox without a command on the network `app`, and returns its address. */
 export async function allocate({ client }: TestNode): Promise<string> {
-  const { Id } = await client.createSandbox({ Networks: [{ Network: "app" }], Labels: { allocated: "" } });
-  return (await client.sandbox(Id)).Networks.app?.IPAddress ?? "";
+  const { Id } = await client.createContainer({ Networks: [{ Network: "app" }], Labels: { allocated: "" } });
+  return (await client.container(Id)).Networks.app?.IPAddress ?? "";
 }

@@ -12,7 +12,7 @@ import { isWeftError, WeftError } from "../../src/core/index.ts";
 const driver = { name: "d" };
 const checks = { checkedNetworkAnswer, checkedEndpointAnswer, checkedJoinAnswer };
 
-test("any answer of a driver is either accepted or refused with DRIVER_ANSWER", () => {
+test("any answer of a driver is either accepted or refused with INVALID_DRIVER_RESPONSE", () => {
   const key = fc.constantFrom(
     "addresses",
     "macAddress",
@@ -29,7 +29,7 @@ test("any answer of a driver is either accepted or refused with DRIVER_ANSWER", 
         try {
           check(driver, junk);
         } catch (error) {
-          assert.ok(isWeftError(error, "DRIVER_ANSWER"), String(error));
+          assert.ok(isWeftError(error, "INVALID_DRIVER_RESPONSE"), String(error));
         }
       }),
     );
@@ -61,7 +61,7 @@ for (const [check, answer, words] of junk) {
     assert.throws(
       () => checks[check](driver, answer),
       (error) => {
-        assert.ok(isWeftError(error, "DRIVER_ANSWER"));
+        assert.ok(isWeftError(error, "INVALID_DRIVER_RESPONSE"));
         assert.match(error.message, words);
         return true;
       },
@@ -96,7 +96,7 @@ test("a WeftError of a driver is passed on, and other errors are wrapped with th
     throw new TypeError("oops");
   });
   await assert.rejects(thrown, (error) => {
-    assert.ok(isWeftError(error, "DRIVER_ANSWER"));
+    assert.ok(isWeftError(error, "INVALID_DRIVER_RESPONSE"));
     assert.equal(error.message, "driver d failed at join: oops");
     assert.ok(error.cause instanceof TypeError);
     return true;

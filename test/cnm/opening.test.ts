@@ -86,7 +86,7 @@ test("without root privileges no controller is opened and nothing is created", (
       const root = join(folder, "a");
       const { child, said } = await openElsewhere(root, host.path, "65534");
       await kill(child);
-      assert.equal(said.code, "NO_ROOT");
+      assert.equal(said.code, "ROOT_REQUIRED");
       assert.match(said.message ?? "", /^weft needs root/);
       assert.ok(!existsSync(root));
     }),

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NewEvent } from "../../src/api/index.ts";
-import { SandboxCreate, type SandboxCreateInput } from "../../src/api/index.ts";
+import { ContainerCreate, type ContainerCreateInput } from "../../src/api/index.ts";
 import { ContainerManager } from "../../src/containers/container-manager.ts";
 import type { ContainerRecord } from "../../src/containers/container-record.ts";
 import { ContainerRegistry } from "../../src/containers/container-registry.ts";
@@ -40,7 +40,7 @@ export class ContainerFixture {
   async open(): Promise<ContainerManager> {
     const { controller } = this.world;
     await controller.ensurePredefined({ bridge: {} });
-    this.#registry = new ContainerRegistry(controller.own("sandboxes"));
+    this.#registry = new ContainerRegistry(controller.own("containers"));
     this.#manager = new ContainerManager({
       controller,
       registry: this.#registry,
@@ -89,12 +89,12 @@ function eventText({ Action, Actor }: NewEvent): string {
 }
 
 /** Returns a request as a client sends it, after the checks. */
-export function request(facts: SandboxCreateInput): SandboxCreate {
-  return SandboxCreate.parse(facts);
+export function request(facts: ContainerCreateInput): ContainerCreate {
+  return ContainerCreate.parse(facts);
 }
 
 /** Returns a request for a sandbox with a command. */
-export function withCommand(name: string, facts: Partial<SandboxCreateInput> = {}): SandboxCreate {
+export function withCommand(name: string, facts: Partial<ContainerCreateInput> = {}): ContainerCreate {
   return request({ Name: name, Command: { Args: ["sleep", "60"] }, ...facts });
 }
 

@@ -18,7 +18,7 @@ suite("the life of a sandbox", () => {
   containerTest(
     "create with start connects the sandbox to its network and runs its command",
     async (fixture) => {
-      await fixture.manager.createSandbox(withCommand("web"), { start: true });
+      await fixture.manager.createContainer(withCommand("web"), { start: true });
       const { id } = fixture.record("web");
       assert.equal(statusOf(fixture.record("web")), "running");
       assert.deepEqual(endpointsOf(fixture, "web"), ["bridge"]);
@@ -28,20 +28,20 @@ suite("the life of a sandbox", () => {
   );
 
   containerTest("create without start does not open the sandbox, start does", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: false });
+    await fixture.manager.createContainer(withCommand("web"), { start: false });
     assert.equal(statusOf(fixture.record("web")), "created");
     assert.deepEqual(fixture.modelled(), []);
-    await fixture.manager.startSandbox("web");
+    await fixture.manager.startContainer("web");
     assert.deepEqual(fixture.modelled(), ["web"]);
-    await fixture.manager.startSandbox("web"); // it is already running
+    await fixture.manager.startContainer("web"); // it is already running
     assert.equal(fixture.commands.running.size, 1);
   });
 
   containerTest("a sandbox without a command is always open and cannot be started", async (fixture) => {
-    await fixture.manager.createSandbox(request({ Name: "pod" }), { start: false });
+    await fixture.manager.createContainer(request({ Name: "pod" }), { start: false });
     assert.deepEqual(endpointsOf(fixture, "pod"), ["bridge"]);
-    await assert.rejects(fixture.manager.startSandbox("pod"), { code: "NO_COMMAND" });
-    await fixture.manager.removeSandbox("pod", { force: false });
+    await assert.rejects(fixture.manager.startContainer("pod"), { code: "NO_COMMAND" });
+    await fixture.manager.removeContainer("pod", { force: false });
     assert.deepEqual(fixture.modelled(), []);
   });
 
@@ -49,20 +49,20 @@ suite("the life of a sandbox", () => {
     "remove needs four digits of an id, because fewer may be a mistyped name",
     async (fixture) => {
       const { manager } = fixture;
-      const { Id } = await manager.createSandbox(withCommand("web"), { start: false });
+      const { Id } = await manager.createContainer(withCommand("web"), { start: false });
       const digits = Id.slice(0, 3);
-      await assert.rejects(manager.removeSandbox(digits, { force: true }), {
-        code: "SANDBOX_NOT_FOUND",
-        message: `sandbox ${digits} not found: to remove sandbox web by its id, give at least 4 digits`,
+      await assert.rejects(manager.removeContainer(digits, { force: true }), {
+        code: "CONTAINER_NOT_FOUND",
+        message: `container ${digits} not found: to remove container web by its id, give at least 4 digits`,
       });
-      await manager.removeSandbox(Id.slice(0, 4), { force: false });
-      await manager.createSandbox(withCommand("db"), { start: false });
-      await manager.removeSandbox("db", { force: false });
+      await manager.removeContainer(Id.slice(0, 4), { force: false });
+      await manager.createContainer(withCommand("db"), { start: false });
+      await manager.removeContainer("db", { force: false });
     },
   );
 
   containerTest("the end of a command closes its sandbox and is recorded", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("job", { Ports: ["8080:80"] }), {
+    await fixture.manager.createContainer(withCommand("job", { Ports: ["8080:80"] }), {
       start: true,
     });
     const { id } = fixture.record("job");
@@ -73,41 +73,41 @@ suite("the life of a sandbox", () => {
     assert.deepEqual(fixture.record("job").ending?.code, 3);
     assert.equal(await fixture.manager.wait("job", forever), 3);
     // The port is free for another sandbox.
-    await fixture.manager.createSandbox(withCommand("next", { Ports: ["8080:80"] }), { start: true });
+    await fixture.manager.createContainer(withCommand("next", { Ports: ["8080:80"] }), { start: true });
     assert.equal(fixture.record(id).name, "job");
   });
 
   containerTest(
     "a sandbox with AutoRemove disappears with its command, and callers of wait get the exit code",
     async (fixture) => {
-      await fixture.manager.createSandbox(withCommand("once", { AutoRemove: true }), { start: true });
+      await fixture.manager.createContainer(withCommand("once", { AutoRemove: true }), { start: true });
       const status = fixture.manager.wait("once", forever);
       fixture.commands.only().finish(7);
       assert.equal(await status, 7);
-      assert.throws(() => fixture.record("once"), { code: "SANDBOX_NOT_FOUND" });
+      assert.throws(() => fixture.record("once"), { code: "CONTAINER_NOT_FOUND" });
       assert.equal(fixture.commands.removed.length, 1);
-      await fixture.manager.createSandbox(withCommand("once"), { start: false }); // its name is free
+      await fixture.manager.createContainer(withCommand("once"), { start: false }); // its name is free
     },
   );
 
   containerTest("stop sends the stop signal and prevents restarts", async (fixture) => {
     const config = withCommand("web", { StopSignal: "SIGINT", RestartPolicy: { Name: "always" } });
-    await fixture.manager.createSandbox(config, { start: true });
+    await fixture.manager.createContainer(config, { start: true });
     const command = fixture.commands.only();
-    await fixture.manager.stopSandbox("web", { timeout: undefined });
+    await fixture.manager.stopContainer("web", { timeout: undefined });
     assert.deepEqual(command.signals, ["SIGINT"]);
     assert.equal(statusOf(fixture.record("web")), "exited");
-    await fixture.manager.stopSandbox("web", { timeout: undefined }); // nothing to do
+    await fixture.manager.stopContainer("web", { timeout: undefined }); // nothing to do
     fixture.clock.wakeAll();
     await new Promise(setImmediate);
     assert.equal(fixture.commands.running.size, 0);
   });
 
   containerTest("restart runs the command again in the same namespace", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
     const { id } = fixture.record("web");
     const before = fixture.manager.openSandboxes.get(id);
-    await fixture.manager.restartSandbox("web", { timeout: 1 });
+    await fixture.manager.restartContainer("web", { timeout: 1 });
     assert.equal(fixture.manager.openSandboxes.get(id), before);
     assert.equal(fixture.commands.running.size, 1);
     assert.equal(statusOf(fixture.record("web")), "running");
@@ -117,7 +117,7 @@ suite("the life of a sandbox", () => {
     "the restart policy restarts the command, with growing delays, and counts the restarts",
     async (fixture) => {
       const config = withCommand("flaky", { RestartPolicy: { Name: "on-failure", MaximumRetryCount: 2 } });
-      await fixture.manager.createSandbox(config, { start: true });
+      await fixture.manager.createContainer(config, { start: true });
       for (const restarts of [1, 2]) {
         fixture.commands.only().finish(1);
         await until(() => statusOf(fixture.record("flaky")) === "restarting");
@@ -134,7 +134,7 @@ suite("the life of a sandbox", () => {
   );
 
   containerTest("the restart policy retries any start failure and reports the reason", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+    await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
     const reasons = () => fixture.registry.failingRestarts().map(({ error }) => error);
@@ -157,12 +157,12 @@ suite("the life of a sandbox", () => {
   });
 
   containerTest("stop during the delay before a restart prevents the restart", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+    await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
     fixture.commands.only().finish(1);
     await until(() => statusOf(fixture.record("web")) === "restarting");
-    await fixture.manager.stopSandbox("web", { timeout: undefined });
+    await fixture.manager.stopContainer("web", { timeout: undefined });
     fixture.clock.wakeAll();
     await new Promise(setImmediate);
     assert.equal(statusOf(fixture.record("web")), "exited");
@@ -170,14 +170,14 @@ suite("the life of a sandbox", () => {
   });
 
   containerTest("kill sends signals to a running command and is refused for others", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: true });
-    await fixture.manager.killSandbox("web", { signal: "SIGHUP" });
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
+    await fixture.manager.killContainer("web", { signal: "SIGHUP" });
     assert.deepEqual(fixture.commands.only().signals, ["SIGHUP"]);
-    await fixture.manager.stopSandbox("web", { timeout: 0 });
-    await assert.rejects(fixture.manager.killSandbox("web", { signal: "SIGKILL" }), {
-      code: "SANDBOX_NOT_RUNNING",
+    await fixture.manager.stopContainer("web", { timeout: 0 });
+    await assert.rejects(fixture.manager.killContainer("web", { signal: "SIGKILL" }), {
+      code: "CONTAINER_NOT_RUNNING",
     });
-    await assert.rejects(fixture.manager.killSandbox("web", { signal: "SIGNONE" }), {
+    await assert.rejects(fixture.manager.killContainer("web", { signal: "SIGNONE" }), {
       code: "INVALID_SIGNAL",
     });
   });
@@ -188,15 +188,15 @@ suite("the life of a sandbox", () => {
   containerTest(
     "kill with SIGKILL or the stop signal, by name or number, prevents restarts; other signals do not",
     async (fixture) => {
-      await fixture.manager.createSandbox(lasting("web"), { start: true });
+      await fixture.manager.createContainer(lasting("web"), { start: true });
       for (const signal of ["SIGKILL", "9", "int"]) {
-        await fixture.manager.killSandbox("web", { signal });
+        await fixture.manager.killContainer("web", { signal });
         if (signal !== "SIGKILL") fixture.commands.only().finish(1);
         await until(() => statusOf(fixture.record("web")) === "exited");
         assert.equal(fixture.record("web").stopped, true);
-        await fixture.manager.startSandbox("web");
+        await fixture.manager.startContainer("web");
       }
-      await fixture.manager.killSandbox("web", { signal: "SIGTERM" });
+      await fixture.manager.killContainer("web", { signal: "SIGTERM" });
       fixture.commands.only().finish(143);
       await until(() => statusOf(fixture.record("web")) === "restarting");
     },
@@ -205,8 +205,8 @@ suite("the life of a sandbox", () => {
   containerTest(
     "a command that was killed to stop it is not restarted by the next daemon",
     async (fixture) => {
-      await fixture.manager.createSandbox(lasting("web"), { start: true });
-      await fixture.manager.killSandbox("web", { signal: "SIGINT" }); // the command takes its time to end
+      await fixture.manager.createContainer(lasting("web"), { start: true });
+      await fixture.manager.killContainer("web", { signal: "SIGINT" }); // the command takes its time to end
       await fixture.manager.close();
       fixture.commands.only().finish(130);
       await new Promise(setImmediate);
@@ -219,14 +219,14 @@ suite("the life of a sandbox", () => {
   );
 
   containerTest("kill during the delay before a restart prevents the restart", async (fixture) => {
-    await fixture.manager.createSandbox(lasting("web"), { start: true });
+    await fixture.manager.createContainer(lasting("web"), { start: true });
     const status = fixture.manager.wait("web", forever);
     fixture.commands.only().finish(3);
     await until(() => statusOf(fixture.record("web")) === "restarting");
-    await assert.rejects(fixture.manager.killSandbox("web", { signal: "SIGHUP" }), {
-      code: "SANDBOX_NOT_RUNNING",
+    await assert.rejects(fixture.manager.killContainer("web", { signal: "SIGHUP" }), {
+      code: "CONTAINER_NOT_RUNNING",
     });
-    await fixture.manager.killSandbox("web", { signal: "SIGKILL" });
+    await fixture.manager.killContainer("web", { signal: "SIGKILL" });
     assert.equal(await status, 3);
     assert.deepEqual(fixture.modelled(), []);
     fixture.clock.wakeAll();
@@ -236,28 +236,28 @@ suite("the life of a sandbox", () => {
   });
 
   containerTest("kill with another signal during a restart does not prevent the restart", async (fixture) => {
-    await fixture.manager.createSandbox(lasting("web"), { start: true });
+    await fixture.manager.createContainer(lasting("web"), { start: true });
     const first = fixture.commands.only();
     first.isDeaf = true;
-    const restarted = fixture.manager.restartSandbox("web", { timeout: 60 });
+    const restarted = fixture.manager.restartContainer("web", { timeout: 60 });
     await until(() => first.signals.length === 1);
-    await fixture.manager.killSandbox("web", { signal: "SIGKILL" });
+    await fixture.manager.killContainer("web", { signal: "SIGKILL" });
     await restarted;
     assert.equal(statusOf(fixture.record("web")), "running");
     assert.equal(fixture.record("web").stopped, false);
   });
 
   containerTest("closing the daemon interrupts a slow stop, which still counts", async (fixture) => {
-    await fixture.manager.createSandbox(lasting("web"), { start: true });
+    await fixture.manager.createContainer(lasting("web"), { start: true });
     const command = fixture.commands.only();
     command.isDeaf = true;
-    const stopped = assert.rejects(fixture.manager.stopSandbox("web", { timeout: 600 }), {
+    const stopped = assert.rejects(fixture.manager.stopContainer("web", { timeout: 600 }), {
       code: "ABORTED",
       message: "the daemon is shutting down",
     });
     await fixture.manager.close();
     await stopped;
-    await assert.rejects(fixture.manager.stopSandbox("web", { timeout: 600 }), { code: "ABORTED" });
+    await assert.rejects(fixture.manager.stopContainer("web", { timeout: 600 }), { code: "ABORTED" });
     await fixture.crash();
     assert.deepEqual(command.signals, ["SIGINT"]);
     assert.equal(statusOf(fixture.record("web")), "running");
@@ -266,9 +266,11 @@ suite("the life of a sandbox", () => {
   });
 
   containerTest("a running sandbox can only be removed with force", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: true });
-    await assert.rejects(fixture.manager.removeSandbox("web", { force: false }), { code: "SANDBOX_RUNNING" });
-    await fixture.manager.removeSandbox("web", { force: true });
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
+    await assert.rejects(fixture.manager.removeContainer("web", { force: false }), {
+      code: "CONTAINER_RUNNING",
+    });
+    await fixture.manager.removeContainer("web", { force: true });
     assert.deepEqual(fixture.modelled(), []);
     assert.equal(fixture.commands.running.size, 0);
     assert.deepEqual(fixture.events.slice(-2), ["die web 137", "destroy web"]);
@@ -280,12 +282,12 @@ suite("a failed create leaves nothing behind", () => {
     assert.deepEqual([...fixture.registry.all()], []);
     assert.deepEqual(fixture.modelled(), []);
     assert.equal(fixture.commands.running.size, 0);
-    await fixture.manager.createSandbox(withCommand("web"), { start: true }); // the name is free
+    await fixture.manager.createContainer(withCommand("web"), { start: true }); // the name is free
   };
 
   containerTest("a command that cannot be created", async (fixture) => {
     fixture.commands.refuse = new WeftError("INVALID_COMMAND", "no such command");
-    await assert.rejects(fixture.manager.createSandbox(withCommand("web"), { start: true }), {
+    await assert.rejects(fixture.manager.createContainer(withCommand("web"), { start: true }), {
       code: "INVALID_COMMAND",
     });
     await nothingLeft(fixture);
@@ -293,14 +295,14 @@ suite("a failed create leaves nothing behind", () => {
 
   containerTest("a command that cannot start, after it was recorded", async (fixture) => {
     fixture.commands.refuseLate = new WeftError("INVALID_COMMAND", "exec failed");
-    await assert.rejects(fixture.manager.createSandbox(withCommand("web"), { start: true }), {
+    await assert.rejects(fixture.manager.createContainer(withCommand("web"), { start: true }), {
       code: "INVALID_COMMAND",
     });
     await nothingLeft(fixture);
   });
 
   containerTest("a missing network, a taken port, a taken address", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("first", { Ports: ["8080:80"] }), { start: true });
+    await fixture.manager.createContainer(withCommand("first", { Ports: ["8080:80"] }), { start: true });
     await fixture.world.controller.createNetwork("bridge", "net", {
       ipam: { subnets: [{ subnet: "10.9.0.0/24" }] },
     });
@@ -309,32 +311,32 @@ suite("a failed create leaves nothing behind", () => {
       [withCommand("web", { Ports: ["8080:80"] }), "PORT_IN_USE"],
       [withCommand("web", { Networks: [{ Network: "net", IPv4Address: "10.8.0.2" }] }), "INVALID_OPTION"],
       [withCommand("web", { NetworkMode: "hosts" }), "INVALID_OPTION"],
-      [withCommand("web", { NetworkMode: "container:nobody" }), "SANDBOX_NOT_FOUND"],
+      [withCommand("web", { NetworkMode: "container:nobody" }), "CONTAINER_NOT_FOUND"],
       [withCommand("web", { NetworkMode: "host", Networks: [{ Network: "net" }] }), "INVALID_OPTION"],
       [withCommand("web", { AutoRemove: true, RestartPolicy: { Name: "always" } }), "INVALID_OPTION"],
       [withCommand("we/b"), "INVALID_NAME"],
-      [withCommand("first"), "SANDBOX_EXISTS"],
-      [withCommand("First"), "SANDBOX_EXISTS"], // the same name in DNS
+      [withCommand("first"), "CONTAINER_EXISTS"],
+      [withCommand("First"), "CONTAINER_EXISTS"], // the same name in DNS
     ] as const;
     for (const [config, code] of refused) {
       const words = JSON.stringify([config.Name, config.Ports, config.NetworkMode, config.Networks]);
       const error = await fixture.manager
-        .createSandbox(config, { start: true })
+        .createContainer(config, { start: true })
         .catch((reason: unknown) => reason);
       assert.ok(error instanceof WeftError, words);
       if (code !== "INVALID_OPTION") assert.equal(error.code, code, words);
     }
-    await fixture.manager.removeSandbox("first", { force: true });
+    await fixture.manager.removeContainer("first", { force: true });
     await nothingLeft(fixture);
   });
 
   containerTest("a failed start is recorded with its error", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: false });
+    await fixture.manager.createContainer(withCommand("web"), { start: false });
     fixture.commands.refuse = new WeftError("INVALID_COMMAND", "no such command");
-    await assert.rejects(fixture.manager.startSandbox("web"), /no such command/);
+    await assert.rejects(fixture.manager.startContainer("web"), /no such command/);
     assert.equal(fixture.record("web").ending?.error, "no such command");
     assert.deepEqual(fixture.modelled(), []);
-    await fixture.manager.startSandbox("web");
+    await fixture.manager.startContainer("web");
     assert.equal(fixture.record("web").ending, undefined);
   });
 });
@@ -342,7 +344,7 @@ suite("a failed create leaves nothing behind", () => {
 suite("networks of a sandbox", () => {
   const withNet = async (fixture: ContainerFixture) => {
     await fixture.world.controller.createNetwork("bridge", "back", {});
-    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
   };
 
   containerTest(
@@ -352,9 +354,9 @@ suite("networks of a sandbox", () => {
       await fixture.manager.connect("web", { Network: "back", Aliases: ["w"] });
       assert.deepEqual(endpointsOf(fixture, "web"), ["back", "bridge"]);
       await fixture.manager.disconnect("web", "bridge");
-      await fixture.manager.restartSandbox("web", { timeout: 0 });
-      await fixture.manager.stopSandbox("web", { timeout: 0 });
-      await fixture.manager.startSandbox("web");
+      await fixture.manager.restartContainer("web", { timeout: 0 });
+      await fixture.manager.stopContainer("web", { timeout: 0 });
+      await fixture.manager.startContainer("web");
       assert.deepEqual(endpointsOf(fixture, "web"), ["back"]);
       assert.deepEqual(fixture.record("web").networks, [{ Network: "back", Aliases: ["w"] }]);
     },
@@ -391,21 +393,21 @@ suite("networks of a sandbox", () => {
       await withNet(fixture);
       const { id } = await world.controller.createNetwork("bridge", "gone", {});
       for (const name of ["one", "two"])
-        await manager.createSandbox(withCommand(name, { Networks: [{ Network: id.slice(0, 12) }] }), {
+        await manager.createContainer(withCommand(name, { Networks: [{ Network: id.slice(0, 12) }] }), {
           start: false,
         });
       await world.controller.network(id).delete();
-      await assert.rejects(manager.startSandbox("one"), {
+      await assert.rejects(manager.startContainer("one"), {
         code: "NETWORK_NOT_FOUND",
         message: "network gone not found: create it again, or run `weft network disconnect gone one`",
       });
       await manager.connect("one", { Network: "back" });
       assert.equal(await manager.disconnect("one", "gone"), "gone");
       await assert.rejects(manager.disconnect("one", "gone"), { code: "NETWORK_NOT_FOUND" });
-      await manager.startSandbox("one");
+      await manager.startContainer("one");
       assert.deepEqual(endpointsOf(fixture, "one"), ["back"]);
       await world.controller.createNetwork("bridge", "gone", {});
-      await manager.startSandbox("two");
+      await manager.startContainer("two");
       assert.deepEqual(endpointsOf(fixture, "two"), ["gone"]);
     },
   );
@@ -414,7 +416,7 @@ suite("networks of a sandbox", () => {
     "a sandbox in another one's namespace has the same key and cannot be connected to networks",
     async (fixture) => {
       await withNet(fixture);
-      await fixture.manager.createSandbox(withCommand("side", { NetworkMode: "container:web" }), {
+      await fixture.manager.createContainer(withCommand("side", { NetworkMode: "container:web" }), {
         start: true,
       });
       const [first, second] = [...fixture.commands.running.values()];
@@ -431,62 +433,62 @@ suite("networks of a sandbox", () => {
       ["side", "container:web"],
       ["third", "container:side"],
     ] as const)
-      await fixture.manager.createSandbox(withCommand(name, { NetworkMode }), { start: true });
-    await fixture.manager.stopSandbox("web", { timeout: 0 });
-    await fixture.manager.restartSandbox("side", { timeout: 0 });
+      await fixture.manager.createContainer(withCommand(name, { NetworkMode }), { start: true });
+    await fixture.manager.stopContainer("web", { timeout: 0 });
+    await fixture.manager.restartContainer("side", { timeout: 0 });
     await fixture.crash();
-    await fixture.manager.stopSandbox("side", { timeout: 0 });
+    await fixture.manager.stopContainer("side", { timeout: 0 });
     await fixture.manager.connect("web", { Network: "back" });
-    await assert.rejects(fixture.manager.removeSandbox("web", { force: false }), {
-      code: "SANDBOX_RUNNING",
+    await assert.rejects(fixture.manager.removeContainer("web", { force: false }), {
+      code: "CONTAINER_RUNNING",
       message:
         "cannot remove sandbox web: sandbox third uses its network: stop that sandbox first, or use force",
     });
-    await fixture.manager.startSandbox("web");
+    await fixture.manager.startContainer("web");
     assert.equal(fixture.manager.openSandboxes.get(id)?.id, before);
     assert.deepEqual(endpointsOf(fixture, "web"), ["back", "bridge"]);
     assert.equal(new Set([...fixture.commands.running.values()].map(({ netnsPath }) => netnsPath)).size, 1);
 
-    await fixture.manager.stopSandbox("web", { timeout: 0 });
-    await fixture.manager.stopSandbox("third", { timeout: 0 });
+    await fixture.manager.stopContainer("web", { timeout: 0 });
+    await fixture.manager.stopContainer("third", { timeout: 0 });
     await until(() => fixture.modelled().length === 0);
-    await assert.rejects(fixture.manager.startSandbox("side"), { code: "SANDBOX_NOT_RUNNING" });
+    await assert.rejects(fixture.manager.startContainer("side"), { code: "CONTAINER_NOT_RUNNING" });
   });
 
   containerTest("a sandbox is not removed while another one starts in its namespace", async (fixture) => {
     const { commands, manager } = fixture;
-    await manager.createSandbox(request({ Name: "pod" }), { start: false });
+    await manager.createContainer(request({ Name: "pod" }), { start: false });
     const create = commands.create.bind(commands);
     commands.create = async (init) => {
-      await assert.rejects(manager.removeSandbox("pod", { force: false }), { code: "SANDBOX_RUNNING" });
+      await assert.rejects(manager.removeContainer("pod", { force: false }), { code: "CONTAINER_RUNNING" });
       return create(init);
     };
-    await manager.createSandbox(withCommand("web", { NetworkMode: "container:pod" }), { start: true });
+    await manager.createContainer(withCommand("web", { NetworkMode: "container:pod" }), { start: true });
   });
 
   containerTest(
     "a new sandbox does not take the place of a removed one whose namespace others used",
     async (fixture) => {
       await withNet(fixture);
-      await fixture.manager.createSandbox(withCommand("side", { NetworkMode: "container:web" }), {
+      await fixture.manager.createContainer(withCommand("side", { NetworkMode: "container:web" }), {
         start: true,
       });
-      await fixture.manager.removeSandbox("web", { force: true });
-      await fixture.manager.createSandbox(withCommand("web", {}), { start: true });
+      await fixture.manager.removeContainer("web", { force: true });
+      await fixture.manager.createContainer(withCommand("web", {}), { start: true });
       await fixture.crash();
-      await fixture.manager.stopSandbox("web", { timeout: 0 });
-      await fixture.manager.removeSandbox("web", { force: false });
+      await fixture.manager.stopContainer("web", { timeout: 0 });
+      await fixture.manager.removeContainer("web", { force: false });
     },
   );
 
   containerTest("a removed sandbox takes its namespace from those that use it", async (fixture) => {
     await withNet(fixture);
-    await fixture.manager.createSandbox(withCommand("side", { NetworkMode: "container:web" }), {
+    await fixture.manager.createContainer(withCommand("side", { NetworkMode: "container:web" }), {
       start: true,
     });
     const { id } = fixture.record("side");
     assert.equal(fixture.manager.openSandboxes.hasNamespace(id), true);
-    await fixture.manager.removeSandbox("web", { force: true });
+    await fixture.manager.removeContainer("web", { force: true });
     assert.deepEqual(fixture.modelled(), []);
     assert.equal(fixture.manager.openSandboxes.hasNamespace(id), false);
     await fixture.crash();
@@ -497,7 +499,7 @@ suite("networks of a sandbox", () => {
 
 suite("a client that attaches before the start", () => {
   containerTest("gets a prepared container, starts it, and learns its exit code", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("shell", { AutoRemove: true }), { start: false });
+    await fixture.manager.createContainer(withCommand("shell", { AutoRemove: true }), { start: false });
     await fixture.manager.attach("shell");
     await fixture.manager.attach("shell"); // a second call does no harm
     const command = fixture.commands.only();
@@ -511,7 +513,7 @@ suite("a client that attaches before the start", () => {
   });
 
   containerTest("learns the exit code of this run, even if others follow", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+    await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: false,
     });
     const status = fixture.manager.run("web", forever);
@@ -523,47 +525,47 @@ suite("a client that attaches before the start", () => {
   });
 
   containerTest("leaves a closed sandbox if it never starts the command", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("shell"), { start: false });
+    await fixture.manager.createContainer(withCommand("shell"), { start: false });
     await fixture.manager.attach("shell");
     assert.deepEqual(fixture.modelled(), ["shell"]);
     fixture.clock.wakeAll();
     await until(() => fixture.modelled().length === 0);
     assert.equal(fixture.commands.running.size, 0);
-    await fixture.manager.startSandbox("shell");
+    await fixture.manager.startContainer("shell");
   });
 
   containerTest(
     "cannot attach after the end of the command, or during the delay before a restart",
     async (fixture) => {
-      await fixture.manager.createSandbox(withCommand("job"), { start: true });
+      await fixture.manager.createContainer(withCommand("job"), { start: true });
       const ended = fixture.manager.wait("job", forever);
       fixture.commands.only().finish(1);
       await ended;
-      const refused = { code: "SANDBOX_NOT_RUNNING", message: "sandbox job is not running" };
+      const refused = { code: "CONTAINER_NOT_RUNNING", message: "sandbox job is not running" };
       await assert.rejects(fixture.manager.attach("job"), refused);
       assert.deepEqual(fixture.modelled(), [], "it has no address again");
 
-      await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
         start: true,
       });
       fixture.commands.only().finish(1);
       await until(() => statusOf(fixture.record("web")) === "restarting");
       const waits = "sandbox web is restarting, wait until it is running";
-      await assert.rejects(fixture.manager.attach("web"), { code: "SANDBOX_NOT_RUNNING", message: waits });
+      await assert.rejects(fixture.manager.attach("web"), { code: "CONTAINER_NOT_RUNNING", message: waits });
       fixture.clock.wakeAll();
       await until(() => statusOf(fixture.record("web")) === "running");
     },
   );
 
   containerTest("cannot start a running command", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("shell"), { start: true });
-    await assert.rejects(fixture.manager.run("shell", forever), { code: "SANDBOX_RUNNING" });
+    await fixture.manager.createContainer(withCommand("shell"), { start: true });
+    await assert.rejects(fixture.manager.run("shell", forever), { code: "CONTAINER_RUNNING" });
   });
 });
 
 suite("after a crash, the daemon", () => {
   containerTest("finds running commands and learns of their ends", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
     await fixture.crash();
     assert.equal(statusOf(fixture.record("web")), "running");
     assert.deepEqual(endpointsOf(fixture, "web"), ["bridge"]);
@@ -572,7 +574,7 @@ suite("after a crash, the daemon", () => {
   });
 
   containerTest("reports an unknown exit code for commands that ended in the meantime", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
     await fixture.manager.close();
     fixture.commands.only().finish(0);
     await new Promise(setImmediate);
@@ -583,7 +585,7 @@ suite("after a crash, the daemon", () => {
   });
 
   containerTest("restarts commands according to their policies", async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+    await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
     await fixture.manager.close();
@@ -597,9 +599,9 @@ suite("after a crash, the daemon", () => {
   containerTest(
     "restarts a command in the namespace of a sandbox whose command ended for good",
     async (fixture) => {
-      await fixture.manager.createSandbox(withCommand("web"), { start: true });
+      await fixture.manager.createContainer(withCommand("web"), { start: true });
       const config = withCommand("side", { NetworkMode: "container:web", RestartPolicy: { Name: "always" } });
-      await fixture.manager.createSandbox(config, { start: true });
+      await fixture.manager.createContainer(config, { start: true });
       await fixture.manager.close();
       for (const command of fixture.commands.running.values()) command.finish(0);
       await new Promise(setImmediate);
@@ -619,13 +621,13 @@ suite("after a crash, the daemon", () => {
       await fixture.world.controller.createSandbox("web", {});
       await fixture.crash();
       assert.deepEqual(fixture.modelled(), []);
-      await fixture.manager.createSandbox(withCommand("web"), { start: true });
+      await fixture.manager.createContainer(withCommand("web"), { start: true });
     },
   );
 
   containerTest("removes the endpoint of an interrupted connect", async (fixture) => {
     await fixture.world.controller.createNetwork("bridge", "back", {});
-    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
     const { id } = fixture.record("web");
     await fixture.manager.openSandboxes.get(id)?.connect(fixture.world.controller.network("back"));
     await fixture.crash();
@@ -636,14 +638,14 @@ suite("after a crash, the daemon", () => {
     "finishes an interrupted disconnect whose endpoint had left but still existed",
     async (fixture) => {
       const back = await fixture.world.controller.createNetwork("bridge", "back", {});
-      await fixture.manager.createSandbox(withCommand("web"), { start: true });
+      await fixture.manager.createContainer(withCommand("web"), { start: true });
       const { id } = fixture.record("web");
       const endpoint = await fixture.manager.openSandboxes.get(id)?.connect(back);
       await endpoint?.leave();
       await fixture.crash();
       const { controller } = fixture.world;
       await controller.network("back").delete(); // it has no endpoint
-      await fixture.manager.removeSandbox("web", { force: true });
+      await fixture.manager.removeContainer("web", { force: true });
       await controller.idle();
       assert.deepEqual(fixture.errors, []);
     },
@@ -654,7 +656,7 @@ const refusal = async (work: Promise<unknown>) =>
   (await work.then(() => assert.fail("disconnect was not refused"), String)).replace(/^WeftError: /, "");
 
 containerTest("a sandbox in network mode host stays on this network only", async ({ manager, registry }) => {
-  await manager.createSandbox(withCommand("web", { NetworkMode: "host" }), { start: true });
+  await manager.createContainer(withCommand("web", { NetworkMode: "host" }), { start: true });
   const before = registry.find("web");
   assert.equal(
     await refusal(manager.disconnect("web", "host")),
@@ -679,8 +681,8 @@ containerTest(
   "other sandboxes cannot be connected to the network host, nor shared namespaces to any network",
   async (fixture) => {
     const { manager, registry } = fixture;
-    await manager.createSandbox(withCommand("web"), { start: true });
-    await manager.createSandbox(withCommand("beside", { NetworkMode: "container:web" }), { start: true });
+    await manager.createContainer(withCommand("web"), { start: true });
+    await manager.createContainer(withCommand("beside", { NetworkMode: "container:web" }), { start: true });
     const before = [registry.find("web"), registry.find("beside")];
     assert.equal(
       await refusal(manager.connect("web", { Network: "host" })),
@@ -710,7 +712,7 @@ containerTest(
   "what an engine tells of its container shows in the list, and a new name is an event",
   async (fixture) => {
     const { manager } = fixture;
-    const { Id } = await manager.createSandbox(request({ Name: "docker-1f" }), { start: false });
+    const { Id } = await manager.createContainer(request({ Name: "docker-1f" }), { start: false });
     const engineBindings = [
       { protocol: "tcp", port: 80, hostAddress: parseAddress("0.0.0.0"), hostPort: 8080 },
     ] as const;

@@ -5,18 +5,18 @@ import { containerTest, withCommand } from "./container-fixture.ts";
 containerTest(
   "a record is read back with sizes of logs that only the daemon's configuration allows",
   async (fixture) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: false });
+    await fixture.manager.createContainer(withCommand("web"), { start: false });
     const record = fixture.record("web");
     for (const LogConfig of [{ MaxSize: 1 }, { MaxSize: 999_999_999 * 2 ** 30 }]) {
       await fixture.registry.put({ ...record, config: { ...record.config, LogConfig } });
-      const again = new ContainerRegistry(fixture.world.controller.own("sandboxes"));
+      const again = new ContainerRegistry(fixture.world.controller.own("containers"));
       assert.deepEqual(again.find("web").config.LogConfig, LogConfig);
     }
   },
 );
 
 containerTest("a damaged record of a container is refused", async (fixture) => {
-  await fixture.manager.createSandbox(withCommand("web"), { start: false });
+  await fixture.manager.createContainer(withCommand("web"), { start: false });
   const record = fixture.record("web");
   const own = fixture.world.controller.own("damaged");
   const damaged = { ...record, config: { ...record.config, Ports: 80 } };

@@ -6,9 +6,9 @@ containerTest(
   "a shutdown signals all commands at once, and leaves their restart policies on",
   async (kept) => {
     const start = { start: true };
-    await kept.manager.createSandbox(withCommand("deaf", { StopSignal: "SIGQUIT" }), start);
-    await kept.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), start);
-    await kept.manager.createSandbox(request({ Name: "empty" }), { start: false });
+    await kept.manager.createContainer(withCommand("deaf", { StopSignal: "SIGQUIT" }), start);
+    await kept.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), start);
+    await kept.manager.createContainer(request({ Name: "empty" }), { start: false });
     const [deaf = assert.fail(), web = assert.fail()] = kept.commands.running.values();
     deaf.isDeaf = true;
     await kept.manager.close();

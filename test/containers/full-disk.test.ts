@@ -27,14 +27,14 @@ suite("while the disk is full", () => {
   fullDiskTest(
     "the end of a command counts at once and is written when there is room",
     async (fixture, disk) => {
-      await fixture.manager.createSandbox(withCommand("job", { Ports: ["8080:80"] }), { start: true });
+      await fixture.manager.createContainer(withCommand("job", { Ports: ["8080:80"] }), { start: true });
       const status = fixture.manager.wait("job", forever);
       disk.fill();
       fixture.commands.only().finish(3);
       assert.equal(await status, 3);
       assert.equal(statusOf(fixture.record("job")), "exited");
-      await assert.rejects(fixture.manager.killSandbox("job", { signal: "SIGKILL" }), {
-        code: "SANDBOX_NOT_RUNNING",
+      await assert.rejects(fixture.manager.killContainer("job", { signal: "SIGKILL" }), {
+        code: "CONTAINER_NOT_RUNNING",
       });
       const before = fixture.clock.sleeps.length;
       for (let i = 0; i < 9; i++) {
@@ -55,7 +55,7 @@ suite("while the disk is full", () => {
   );
 
   fullDiskTest("a sandbox with AutoRemove disappears and does not come back", async (fixture, disk) => {
-    await fixture.manager.createSandbox(withCommand("once", { AutoRemove: true }), {
+    await fixture.manager.createContainer(withCommand("once", { AutoRemove: true }), {
       start: true,
     });
     const { id } = fixture.record("once");
@@ -63,17 +63,17 @@ suite("while the disk is full", () => {
     disk.fill();
     fixture.commands.only().finish(7);
     assert.equal(await status, 7);
-    assert.throws(() => fixture.record(id), { code: "SANDBOX_NOT_FOUND" });
+    assert.throws(() => fixture.record(id), { code: "CONTAINER_NOT_FOUND" });
     disk.makeRoom();
     fixture.clock.wakeAll();
     await until(() => fixture.modelled().length === 0);
     await fixture.crash();
-    assert.throws(() => fixture.record(id), { code: "SANDBOX_NOT_FOUND" });
-    await fixture.manager.createSandbox(withCommand("once"), { start: true });
+    assert.throws(() => fixture.record(id), { code: "CONTAINER_NOT_FOUND" });
+    await fixture.manager.createContainer(withCommand("once"), { start: true });
   });
 
   fullDiskTest("a restart waits until it can be recorded", async (fixture, disk) => {
-    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+    await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
     disk.fill();
@@ -97,11 +97,11 @@ suite("while the disk is full", () => {
   });
 
   fullDiskTest("a stop counts, and the closing daemon writes it at last", async (fixture, disk) => {
-    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+    await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
     disk.fill();
-    await fixture.manager.stopSandbox("web", { timeout: 1 });
+    await fixture.manager.stopContainer("web", { timeout: 1 });
     assert.equal(statusOf(fixture.record("web")), "exited");
     disk.makeRoom();
     await fixture.crash(); // it closes first
@@ -110,28 +110,28 @@ suite("while the disk is full", () => {
   });
 
   fullDiskTest("a kill that prevents restarts counts", async (fixture, disk) => {
-    await fixture.manager.createSandbox(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+    await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
     disk.fill();
-    await fixture.manager.killSandbox("web", { signal: "SIGKILL" });
+    await fixture.manager.killContainer("web", { signal: "SIGKILL" });
     await until(() => statusOf(fixture.record("web")) === "exited");
   });
 
   fullDiskTest("a start fails, and works when there is room", async (fixture, disk) => {
-    await fixture.manager.createSandbox(withCommand("web"), { start: true });
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
     disk.fill();
-    await assert.rejects(fixture.manager.restartSandbox("web", { timeout: 1 }), { code: "STORE" });
+    await assert.rejects(fixture.manager.restartContainer("web", { timeout: 1 }), { code: "STORE" });
     assert.equal(statusOf(fixture.record("web")), "exited");
     assert.match(fixture.record("web").ending?.error ?? "", /full/);
-    await assert.rejects(fixture.manager.startSandbox("web"), { code: "STORE" });
-    await assert.rejects(fixture.manager.createSandbox(withCommand("new"), { start: true }), {
+    await assert.rejects(fixture.manager.startContainer("web"), { code: "STORE" });
+    await assert.rejects(fixture.manager.createContainer(withCommand("new"), { start: true }), {
       code: "STORE",
     });
-    assert.throws(() => fixture.record("new"), { code: "SANDBOX_NOT_FOUND" });
+    assert.throws(() => fixture.record("new"), { code: "CONTAINER_NOT_FOUND" });
     assert.equal(fixture.commands.running.size, 0);
     disk.makeRoom();
-    await fixture.manager.startSandbox("web");
+    await fixture.manager.startContainer("web");
     fixture.clock.wakeAll();
     await turns();
     assert.ok(fixture.modelled().includes("web"));

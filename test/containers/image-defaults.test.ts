@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SandboxCreate, type SandboxCreateInput } from "../../src/api/index.ts";
+import { ContainerCreate, type ContainerCreateInput } from "../../src/api/index.ts";
 import { checkRequest } from "../../src/containers/container-request.ts";
 import { imageWarnings, withImage } from "../../src/containers/image-defaults.ts";
 import { hostArchitecture, type Id } from "../../src/core/index.ts";
@@ -28,7 +28,7 @@ const image = imageWith({
   Healthcheck: { Test: ["CMD", "check"], Interval: 2e9 },
 });
 
-const cases: readonly (readonly [request: SandboxCreateInput, field: string, value: unknown])[] = [
+const cases: readonly (readonly [request: ContainerCreateInput, field: string, value: unknown])[] = [
   [{}, "Command.Entrypoint", ["entry"]],
   [{}, "Command.Args", ["cmd"]],
   [{ Command: { Args: ["own"] } }, "Command.Args", ["own"]],
@@ -53,7 +53,7 @@ const cases: readonly (readonly [request: SandboxCreateInput, field: string, val
 
 test("the image gives what a request leaves out", () => {
   for (const [request, field, value] of cases) {
-    const whole = withImage(SandboxCreate.parse({ Command: {}, ...request }), image);
+    const whole = withImage(ContainerCreate.parse({ Command: {}, ...request }), image);
     const found = field.split(".").reduce((part, key) => part[key], JSON.parse(JSON.stringify(whole)));
     assert.deepEqual(found, value, `${field} of ${JSON.stringify(request)}`);
   }
@@ -61,7 +61,7 @@ test("the image gives what a request leaves out", () => {
 
 test("an image without a command needs one, and one for another processor gets a warning", () => {
   assert.throws(
-    () => withImage(SandboxCreate.parse({ Command: { Image: "bare" } }), imageWith({})),
+    () => withImage(ContainerCreate.parse({ Command: { Image: "bare" } }), imageWith({})),
     /image bare has no command/,
   );
   assert.deepEqual(imageWarnings(image), []);
@@ -69,7 +69,7 @@ test("an image without a command needs one, and one for another processor gets a
 });
 
 test("mounts and devices that cannot be are refused", () => {
-  const refusals: readonly (readonly [NonNullable<SandboxCreateInput["Command"]>, RegExp])[] = [
+  const refusals: readonly (readonly [NonNullable<ContainerCreateInput["Command"]>, RegExp])[] = [
     [{ Image: "box", Rootfs: "/" }, /both an image and a rootfs/],
     [
       {
@@ -95,7 +95,7 @@ test("mounts and devices that cannot be are refused", () => {
   ];
   for (const [Command, reason] of refusals)
     assert.throws(
-      () => checkRequest({ id, config: SandboxCreate.parse({ Command: { Args: ["sh"], ...Command } }) }),
+      () => checkRequest({ id, config: ContainerCreate.parse({ Command: { Args: ["sh"], ...Command } }) }),
       reason,
     );
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { suite } from "node:test";
-import type { SandboxCreateInput } from "../../src/api/index.ts";
+import type { ContainerCreateInput } from "../../src/api/index.ts";
 import { summaryView } from "../../src/containers/container-view.ts";
 import { bridgeOption } from "../../src/drivers/index.ts";
 import { portFindings } from "../../src/explain/doctor/port-findings.ts";
@@ -30,12 +30,12 @@ async function createNetworks({ world }: ContainerFixture): Promise<void> {
 }
 
 /** Creates a sandbox on these networks and returns the warnings, the ports in a list, and the doctor's findings. */
-async function publish(fixture: ContainerFixture, networks: string, facts: Partial<SandboxCreateInput>) {
+async function publish(fixture: ContainerFixture, networks: string, facts: Partial<ContainerCreateInput>) {
   const { manager, world } = fixture;
   const Networks = networks.split(" ").map((Network) => ({ Network }));
   const mode = networks === "none" || networks === "host";
   const where = mode ? { NetworkMode: networks } : { Networks };
-  const { Id, Warnings } = await manager.createSandbox(withCommand("web", { ...where, ...facts }), {
+  const { Id, Warnings } = await manager.createContainer(withCommand("web", { ...where, ...facts }), {
     start: true,
   });
   const record = fixture.record(Id);
@@ -44,7 +44,7 @@ async function publish(fixture: ContainerFixture, networks: string, facts: Parti
     0,
   );
   const findings = portFindings(new FixedFacts(), world.controller.sandboxes());
-  await manager.removeSandbox(Id, { force: true });
+  await manager.removeContainer(Id, { force: true });
   await world.settle();
   return { Warnings, Ports, findings: findings.length };
 }

@@ -71,13 +71,13 @@ function failuresAt(verb: Verb): Failure[] {
     {
       verb,
       how: "throws",
-      code: "DRIVER_ANSWER",
+      code: "INVALID_DRIVER_RESPONSE",
       message: /^driver plugin failed at \w+: the plugin is not there$/,
     },
     {
       verb,
       how: "rejects",
-      code: "DRIVER_ANSWER",
+      code: "INVALID_DRIVER_RESPONSE",
       message: /^driver plugin failed at \w+: the plugin fell over$/,
     },
     {
@@ -89,7 +89,7 @@ function failuresAt(verb: Verb): Failure[] {
     {
       verb,
       how: "answers junk",
-      code: "DRIVER_ANSWER",
+      code: "INVALID_DRIVER_RESPONSE",
       message: /^driver plugin answered %%% to \w+ where it should be an object$/,
     },
   ];
@@ -101,20 +101,20 @@ const failures: readonly Failure[] = [
   {
     verb: "createEndpoint",
     how: "changes the address",
-    code: "DRIVER_ANSWER",
+    code: "INVALID_DRIVER_RESPONSE",
     message: /^driver plugin modified interface address: 172\.17\.0\.2\/16 became 10\.66\.66\.66\/24$/,
   },
   {
     verb: "createEndpoint",
     how: "changes the MAC address",
-    code: "DRIVER_ANSWER",
+    code: "INVALID_DRIVER_RESPONSE",
     message: /^driver plugin modified interface MAC address: .* became 02:00:00:00:00:99$/,
   },
   ...failuresAt("join"),
   {
     verb: "join",
     how: "names no link",
-    code: "DRIVER_ANSWER",
+    code: "INVALID_DRIVER_RESPONSE",
     message: /^driver plugin named no link for endpoint e1$/,
   },
   {
@@ -175,7 +175,9 @@ for (const verb of ["deleteNetwork", "deleteEndpoint", "leave"] as const) {
       await net(world).delete();
       await world.settle();
       const first = world.events.find(({ event }) => event === "removal-failed");
-      assert.ok(first !== undefined && "error" in first && isWeftError(first.error, "DRIVER_ANSWER"));
+      assert.ok(
+        first !== undefined && "error" in first && isWeftError(first.error, "INVALID_DRIVER_RESPONSE"),
+      );
       assert.throws(() => net(world), /network net not found/);
       // The addresses stay reserved, because the plugin may still use them.
       assert.ok([...world.bare.store.range("ipam/")].length > 0);

@@ -12,7 +12,7 @@ function attach(
   facts: Partial<AttachInput> = {},
 ) {
   const Endpoint = { Network, DriverOpts: { "com.docker.network.endpoint.ifname": ifname } };
-  return engines.attachContainer(
+  return engines.createAttachment(
     Attach.parse({ Container, Name: "web", Netns: "/run/netns/cni-1", Endpoint, ...facts }),
   );
 }
@@ -38,7 +38,7 @@ engineTest("a container has one sandbox from its first network to its last", asy
     ["eth1", []],
     ["eth1", []],
   ] as const) {
-    await fixture.engines.detachContainer({ Container, Interface });
+    await fixture.engines.removeAttachment({ Container, Interface });
     assert.deepEqual(listed(fixture), left, Interface);
   }
 });
@@ -65,7 +65,7 @@ engineTest("a further network cannot publish further ports", async (fixture) => 
 
 engineTest("no label makes a container pass for another one", async (fixture) => {
   await fixture.createNetwork("app");
-  await fixture.containers.manager.createSandbox(
+  await fixture.containers.manager.createContainer(
     request({ Name: "own", Labels: { [containerLabel]: Container } }),
     { start: false },
   );
@@ -74,6 +74,6 @@ engineTest("no label makes a container pass for another one", async (fixture) =>
     [containerLabel]: Container,
     tier: "front",
   });
-  await fixture.engines.detachContainer({ Container, Interface: "eth0" });
+  await fixture.engines.removeAttachment({ Container, Interface: "eth0" });
   assert.deepEqual(listed(fixture), ["own bridge"]);
 });

@@ -97,7 +97,7 @@ engineTest("a container of Podman gets its labels and name servers from Podman's
       Config: { Labels: { tier: "front" } },
       HostConfig: { Dns: ["192.0.2.9"], ExtraHosts: ["db:192.0.2.5"] },
     });
-    return engines.attachContainer(
+    return engines.createAttachment(
       Attach.parse({
         Container: Name,
         Name,
@@ -128,7 +128,7 @@ engineTest(
     await add(fixture);
     await fixture.createNetwork("app");
     for (const Name of ["netns-1", "cni-2"])
-      await engines.attachContainer(
+      await engines.createAttachment(
         Attach.parse({ Container: Name, Name, Netns: `/run/netns/${Name}`, Endpoint: { Network: "app" } }),
       );
     const labelsOf = (name: string) => controller.sandbox(name).info().labels?.given;

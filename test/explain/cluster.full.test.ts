@@ -42,7 +42,7 @@ labTest("the nodes name the pair, the direction and the port that is lost", asyn
     assert.deepEqual(await problemsOn(one), []);
   }
   const events = await one.ok("events", "--since", "1h", "--until", "0s", "--filter", "type=node");
-  assert.match(events, /node probes-lost .*4789\/udp.*\n(.*\n)*.*node probes-pass .*4789\/udp/);
+  assert.match(events, /node probes-lost .*4789\/udp.*\n(.*\n)*.*node probes-recovered .*4789\/udp/);
 });
 
 labTest("a closed port of the manager is noticed without a command", async ({ nodes: [one, , three] }) => {
@@ -128,7 +128,7 @@ labTest("a manager lists, counts and follows what happens on all nodes", async (
   for (const event of [
     /service create .*name=web/,
     /task running .*node=node2, service=web/,
-    /sandbox start .*name=client, node=node3/,
+    /container start .*name=client, node=node3/,
   ])
     assert.match(events, event);
 

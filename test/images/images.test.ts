@@ -95,17 +95,17 @@ test("a login reaches the registry, and no file keeps it", () =>
     const { registry, images, signal } = scene;
     const name = registry.push("app:1", imageOf([base]));
     registry.login = "ann:pass:word";
-    const Login = { Registry: registry.host, Username: "ann", Password: "pass:word" };
+    const AuthConfig = { Registry: registry.host, Username: "ann", Password: "pass:word" };
     await assert.rejects(scene.pull(name), /^WeftError: cannot pull image .*: .*run weft login 127/);
     await assert.rejects(
-      scene.pull(name, { Login: { ...Login, Registry: "example.org" } }),
+      scene.pull(name, { AuthConfig: { ...AuthConfig, Registry: "example.org" } }),
       /run weft login/,
     );
-    await assert.rejects(images.checkLogin({ ...Login, Password: "wrong" }, signal), {
-      code: "LOGIN_REFUSED",
+    await assert.rejects(images.checkAuth({ ...AuthConfig, Password: "wrong" }, signal), {
+      code: "LOGIN_FAILED",
     });
-    await images.checkLogin(Login, signal);
-    await scene.pull(name, { Login });
+    await images.checkAuth(AuthConfig, signal);
+    await scene.pull(name, { AuthConfig });
     assert.deepEqual(readdirSync(join(scene.root, "run/images")).sort(), ["state", "storage.conf"]);
     assert.equal(statSync(join(scene.root, "run/images")).mode & 0o777, 0o700);
   }));

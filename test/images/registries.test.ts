@@ -27,7 +27,7 @@ test("insecure-registries turns off TLS verification only for the registries it 
     };
     const config = { "registry-mirrors": [], "insecure-registries": ["lab.test:5000", "10.1.0.0/16"] };
     const registries = new Registries({ run }, config, testJobs());
-    await registries.checkLogin({ Registry, Username: "ann", Password: "secret" }, signal);
+    await registries.checkAuth({ Registry, Username: "ann", Password: "secret" }, signal);
     await registries.locate(parseImageName(`${Registry}/app`), undefined, signal, async (_, source) =>
       skipsTls.push(source.isInsecure === true),
     );

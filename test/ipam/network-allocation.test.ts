@@ -118,7 +118,7 @@ describe("allocateNetwork", () => {
     const allocator = builtin();
     const { driver } = faultyDriver(allocator, { data: { [gatewayOption]: "here" } });
     await assert.rejects(allocateNetwork(driver, request([{ subnet: "10.0.0.0/24" }])), (error) =>
-      isWeftError(error, "DRIVER_ANSWER"),
+      isWeftError(error, "INVALID_DRIVER_RESPONSE"),
     );
     assertEmpty(allocator);
   });
@@ -262,7 +262,10 @@ describe("pools that the driver chooses", () => {
     const { driver } = faultyDriver(allocator, { ignoreExclude: true });
     await assert.rejects(
       allocateNetwork(driver, request([], { reserved: [parsePrefix("10.0.0.0/8")] })),
-      refusal("DRIVER_ANSWER", "ipam driver default gave 256 pools that overlap networks of the host"),
+      refusal(
+        "INVALID_DRIVER_RESPONSE",
+        "ipam driver default gave 256 pools that overlap networks of the host",
+      ),
     );
     assertEmpty(allocator);
   });

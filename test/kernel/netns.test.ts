@@ -117,7 +117,7 @@ test("requireRoot() names the capabilities that root lacks", () => {
   assert.equal(run("--nnp"), "accepted");
   assert.match(
     run("--bounding-set=-sys_admin"),
-    /^NO_ROOT weft needs CAP_SYS_ADMIN, which root does not have/,
+    /^ROOT_REQUIRED weft needs CAP_SYS_ADMIN, which root does not have/,
   );
   assert.match(run("--bounding-set=-sys_admin,-net_admin"), /needs CAP_NET_ADMIN and CAP_SYS_ADMIN,/);
 });

@@ -75,9 +75,9 @@ suite("the networks of a host", () => {
     const networks = networksOf(fixture);
     await create(networks, "mary");
     const config = withCommand("web", { Networks: [{ Network: "mary" }] });
-    await fixture.manager.createSandbox(config, { start: false });
+    await fixture.manager.createContainer(config, { start: false });
     await networks.removeNetwork("mary");
-    const request = { Sandbox: "web", Force: false };
+    const request = { Container: "web", Force: false };
     await assert.rejects(networks.disconnect("marry", request), { code: "NETWORK_NOT_FOUND" });
     await networks.disconnect("mary", request);
     assert.deepEqual(fixture.record("web").networks, []);
@@ -94,16 +94,16 @@ suite("the networks of a host", () => {
       names.push(...Object.values(Containers).map(({ Name }) => Name));
       return create(init);
     };
-    await manager.createSandbox(withCommand("web"), { start: true });
+    await manager.createContainer(withCommand("web"), { start: true });
     assert.deepEqual(names, ["web"]);
   });
 
   containerTest("name a sandbox in their events, however the client has named it", async (fixture) => {
     const networks = networksOf(fixture);
     await create(networks, "front");
-    const { Id } = await fixture.manager.createSandbox(withCommand("web"), { start: false });
-    await networks.connect("front", NetworkConnect.parse({ Sandbox: Id }));
-    await networks.disconnect("front", { Sandbox: Id.slice(0, 6), Force: false });
+    const { Id } = await fixture.manager.createContainer(withCommand("web"), { start: false });
+    await networks.connect("front", NetworkConnect.parse({ Container: Id }));
+    await networks.disconnect("front", { Container: Id.slice(0, 6), Force: false });
     const own = fixture.events.filter((event) => event.startsWith("network "));
     assert.deepEqual(own.slice(-2), ["network connect front web", "network disconnect front web"]);
   });

@@ -97,8 +97,8 @@ async function addSandbox(node: LabNode, name: string): Promise<LabHost> {
   await until(`${node.name} knows the network`, async () =>
     (await client.networks()).some(({ Name }) => Name === "app"),
   );
-  await client.createSandbox({ Name: name, Networks: [{ Network: "app" }] });
-  const { SandboxKey, Networks } = await client.sandbox(name);
+  await client.createContainer({ Name: name, Networks: [{ Network: "app" }] });
+  const { SandboxKey, Networks } = await client.container(name);
   const { EndpointID = "", IPAddress = "", MacAddress = "" } = Networks.app ?? {};
   const files = `/proc/${node.process?.pid}`;
   return {

@@ -158,7 +158,7 @@ test("a refused removal is reported and not repeated, and a missing plugin count
   await plugin().undo("NetworkDriver.Leave", {});
   assert.deepEqual(
     leftBehind.map(({ code }) => code),
-    ["DRIVER_NOT_FOUND", "DRIVER_ANSWER"],
+    ["DRIVER_NOT_FOUND", "INVALID_DRIVER_RESPONSE"],
   );
 });
 

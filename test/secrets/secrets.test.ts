@@ -12,7 +12,7 @@ import { worldOf } from "../services/manager/service-world.ts";
 const secret = (Name: string, text = "hush", Labels = {}) =>
   SecretCreate.parse({ Name, Labels, Data: btoa(text) });
 const service = (Name: string, fields: Partial<ServiceSpecInput>) =>
-  ServiceSpec.parse({ Name, Sandbox: { Command: { Image: "example.org/app" } }, ...fields });
+  ServiceSpec.parse({ Name, Container: { Command: { Image: "example.org/app" } }, ...fields });
 
 async function secretWorld() {
   const world = await worldOf(2);
@@ -111,7 +111,7 @@ test("each secret and config of a task has a file of its own", async () => {
     [
       {
         Configs: [{ Name: "key" }],
-        Sandbox: { Command: { Image: "a", Mounts: [{ Type: "tmpfs", Target: "/key/" }] } },
+        Container: { Command: { Image: "a", Mounts: [{ Type: "tmpfs", Target: "/key/" }] } },
       },
       /duplicate/,
     ],

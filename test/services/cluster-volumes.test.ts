@@ -105,7 +105,7 @@ test("after a node is lost, a release sends the task to the restored copy", asyn
 test("an external network volume binds nothing, and its writer moves on shutdown but not on a daemon crash", async () => {
   const { scene, services, run, addVolume, list } = await threeHosts();
   for (const number of [2, 3])
-    addVolume(number, specWith("db", [nfs]).Sandbox.Command.Mounts[0]?.Volume?.Options);
+    addVolume(number, specWith("db", [nfs]).Container.Command.Mounts[0]?.Volume?.Options);
   await run(services.createService(specWith("db", [volume()])));
   assert.deepEqual(await list(), ["host2 present ", "host3 present "]);
   const before = scene.tasks();

@@ -8,7 +8,7 @@ import { virtualTable } from "../../src/services/records.ts";
 import { front, ServiceScene } from "../cluster/node/service-scene.ts";
 
 const at = (IPv4Address: string, Network = "front") => ({
-  Sandbox: { Command: { Args: ["serve"] }, Networks: [{ Network, IPv4Address }] },
+  Container: { Command: { Args: ["serve"] }, Networks: [{ Network, IPv4Address }] },
 });
 const Networks = [{ Network: "front" }];
 
@@ -122,9 +122,9 @@ test("a task keeps its address when its node is drained or lost, and no other co
 test("no service of a stack gets an address by chance that a later one has chosen", async () => {
   const scene = await ServiceScene.create(1);
   const services = [
-    { Sandbox: { ...at("").Sandbox, Networks } },
+    { Container: { ...at("").Container, Networks } },
     at("10.0.0.1"),
-    { Sandbox: { ...at("").Sandbox, Networks }, FixedVIPs: ["10.0.0.2"] },
+    { Container: { ...at("").Container, Networks }, FixedVIPs: ["10.0.0.2"] },
   ].map((fields, number) => ServiceSpec.parse({ Name: `s${number}`, Replicas: 0, ...fields }));
   await scene.cluster.during(
     Services.of(scene.manager).deploy({ name: "s", networks: [], services, prune: false }),

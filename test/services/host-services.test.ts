@@ -3,15 +3,15 @@ import { test } from "node:test";
 import { ServiceSpec } from "../../src/api/index.ts";
 import { nodeTable } from "../../src/cluster/index.ts";
 import { HostCluster } from "../../src/daemon/operations/host-cluster.ts";
-import { checkSandbox } from "../../src/services/host-services.ts";
+import { checkContainer } from "../../src/services/host-services.ts";
 import { Services } from "../../src/services/index.ts";
 import { findTasks } from "../../src/services/task-list.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 
 function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: string): readonly string[] {
   const Ports = [{ Published: 8080, Target: 80, Mode }];
-  return checkSandbox(
-    ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image, Args: ["serve"], CapAdd } }, Ports }),
+  return checkContainer(
+    ServiceSpec.parse({ Name: "web", Container: { Command: { Image, Args: ["serve"], CapAdd } }, Ports }),
   );
 }
 
@@ -28,20 +28,20 @@ test("an engine's tasks with NET_ADMIN may use the routing mesh, and the user is
 });
 
 test("a service cannot have both an image and a rootfs", () => {
-  const spec = ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image: "box", Rootfs: "/r" } } });
-  assert.throws(() => checkSandbox(spec), /both an image and a rootfs/);
+  const spec = ServiceSpec.parse({ Name: "web", Container: { Command: { Image: "box", Rootfs: "/r" } } });
+  assert.throws(() => checkContainer(spec), /both an image and a rootfs/);
 });
 
 test("a list of tasks is whole, also if a service goes between its slices", async () => {
   const scene = await ServiceScene.create(1);
   const services = Services.of(scene.manager);
-  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
   for (const [Name, Replicas] of [
     ["large", 1000],
     ["small", 1],
   ] as const)
     await scene.cluster.during(
-      services.create(ServiceSpec.parse({ Name, Replicas, Constraints: ["node.labels.a==b"], Sandbox })),
+      services.create(ServiceSpec.parse({ Name, Replicas, Constraints: ["node.labels.a==b"], Container })),
     );
   while (services.tasks().length < 1001) await scene.pass(0.1);
   const {
@@ -60,7 +60,7 @@ test("a node that has taken another's hostname has one name in tasks, nodes and 
   const own = node.records.own ?? assert.fail();
   await scene.cluster.during(
     Services.of(scene.manager).create(
-      ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Args: ["serve"] } } }),
+      ServiceSpec.parse({ Name: "web", Container: { Command: { Args: ["serve"] } } }),
     ),
   );
   await scene.cluster.during(

@@ -14,7 +14,11 @@ import { ServiceScene } from "../cluster/node/service-scene.ts";
 const { signal } = new AbortController();
 const digest = `sha256:${"5d".repeat(32)}`;
 const specOf = (Name: string, Network = "front", fields: Partial<ServiceSpecInput> = {}) =>
-  ServiceSpec.parse({ Name, Sandbox: { Command: { Args: ["serve"] }, Networks: [{ Network }] }, ...fields });
+  ServiceSpec.parse({
+    Name,
+    Container: { Command: { Args: ["serve"] }, Networks: [{ Network }] },
+    ...fields,
+  });
 
 async function twoHosts() {
   const scene = await ServiceScene.create(2);
@@ -65,7 +69,7 @@ test("users create, list, update, roll back and remove services, and see their t
     "2 running running",
     "2 shutdown shutdown",
   ]);
-  await services.rollBackService("web");
+  await services.rollbackService("web");
   assert.equal((await services.service("web")).Spec.ForceUpdate, 0);
 
   await scene.host(2).stop();
@@ -157,7 +161,7 @@ test("a creation and an update warn of an alias that is another service's name",
   const { services } = await twoHosts();
   const withAliases = (name: string, ...Aliases: string[]) =>
     specOf(name, "front", {
-      Sandbox: { Command: { Args: ["serve"] }, Networks: [{ Network: "front", Aliases }] },
+      Container: { Command: { Args: ["serve"] }, Networks: [{ Network: "front", Aliases }] },
     });
   const warning = (one: string, other: string) =>
     `on network front, the name db leads to service ${one} and to ${other}: each stack finds its own service, but other containers find only the service db`;
@@ -172,8 +176,8 @@ test("a task is listed with its image and its own ports", async () => {
   const { scene, services } = await twoHosts();
   const own = { Published: 81, Target: 80, Protocol: "tcp", Mode: "host" } as const;
   const Ports = [own, { Published: 82, Target: 80 }];
-  const Sandbox = { Command: { Image: "nginx:1" }, Networks: [{ Network: "front" }] };
-  await services.createService(specOf("web", "front", { Sandbox, Ports }));
+  const Container = { Command: { Image: "nginx:1" }, Networks: [{ Network: "front" }] };
+  await services.createService(specOf("web", "front", { Container, Ports }));
   await scene.pass(1);
   const [task] = await services.tasks("web");
   assert.deepEqual([task?.Image, task?.Ports], [`nginx:1@${digest}`, [own]]);
@@ -185,8 +189,8 @@ test("tasks are listed by service and slot with the newest first, and a waiting 
   await services.createService(specOf("db"));
   await scene.pass(2);
   const { Version } = await services.service("db");
-  const Sandbox = { Command: { Args: ["serve", "anew"] }, Networks: [{ Network: "front" }] };
-  await services.updateService("db", specOf("db", "front", { Sandbox }), Version);
+  const Container = { Command: { Args: ["serve", "anew"] }, Networks: [{ Network: "front" }] };
+  await services.updateService("db", specOf("db", "front", { Container }), Version);
   await scene.pass(0.5);
   const rows = (await services.clusterTasks({})).map(({ Service, Slot, DesiredState, Message }) =>
     `${Service}.${Slot} ${DesiredState} ${Message}`.trimEnd(),
@@ -202,12 +206,12 @@ test("tasks are listed by service and slot with the newest first, and a waiting 
 for (const way of ["create", "update", "deploy"] as const)
   test(`a network that a service's ${way} makes hides no machine that the service names`, async () => {
     const { scene, services } = await twoHosts();
-    const Sandbox = {
+    const Container = {
       Command: { Args: ["serve"] },
       Dns: ["10.0.1.2"],
       ExtraHosts: ["db:10.0.2.9", "host:host-gateway", "six=[2001:db8::5]"],
     };
-    const spec = specOf("web", "", { Sandbox });
+    const spec = specOf("web", "", { Container });
     if (way === "create") await services.createService(spec);
     if (way === "update") {
       await services.createService(specOf("web"));
@@ -233,9 +237,12 @@ test("a service's later images are pinned with the login that it keeps, unless t
     scene.host(1).policies,
   );
   const spec = (tag: number) =>
-    ServiceSpec.parse({ Name: "app_web", Sandbox: { Command: { Image: `example.org/web:${tag}` } } });
-  const as = (Username: string, ShareLogins: boolean) =>
-    RegistryAccess.parse({ Logins: [{ Registry: "example.org", Username, Password: "hush" }], ShareLogins });
+    ServiceSpec.parse({ Name: "app_web", Container: { Command: { Image: `example.org/web:${tag}` } } });
+  const as = (Username: string, WithRegistryAuth: boolean) =>
+    RegistryAccess.parse({
+      AuthConfigs: [{ Registry: "example.org", Username, Password: "hush" }],
+      WithRegistryAuth,
+    });
   await services.deployStack("app", StackSpec.parse({ Services: [spec(1)], Registries: as("ann", true) }));
   await services.updateService(
     "app_web",
@@ -254,9 +261,9 @@ test("a client that follows a service gets its tasks once, then only those that 
   await scene.pass(8);
   const lines: string[] = [];
   const read = async () => {
-    for await (const { Services, Tasks, Forgotten } of services.serviceProgress(["web"], signal))
+    for await (const { Services, Tasks, RemovedTasks } of services.serviceProgress(["web"], signal))
       lines.push(
-        `${Services.map(({ Running }) => Running)}: ${Tasks.map(({ Slot }) => Slot).sort()} -${Forgotten.length}`,
+        `${Services.map(({ Running }) => Running)}: ${Tasks.map(({ Slot }) => Slot).sort()} -${RemovedTasks.length}`,
       );
   };
   const reading = read();

@@ -4,7 +4,7 @@ import { RegistryAccess, ServiceSpec } from "../../src/api/index.ts";
 import { pinImage } from "../../src/services/pin-image.ts";
 
 const [old, now] = ["a", "b"].map((digit) => `@sha256:${digit.repeat(64)}`) as [string, string]; // one for each digit
-const specOf = (Image: string) => ServiceSpec.parse({ Name: "web", Sandbox: { Command: { Image } } });
+const specOf = (Image: string) => ServiceSpec.parse({ Name: "web", Container: { Command: { Image } } });
 
 const cases = [
   ["app", undefined, "always", "answers", `app:latest${now}`],
@@ -37,20 +37,20 @@ test("a service gets the digest of its image, and keeps the one that it has whil
       RegistryAccess.parse({ Resolve }),
       digestOf,
     );
-    assert.equal(spec.Sandbox.Command.Image, expected);
+    assert.equal(spec.Container.Command.Image, expected);
     assert.match(warnings.join(), warning);
   }
 });
 
 test("a registry gets only its own login", async () => {
-  const Logins = ["docker.io", "example.org"].map((Registry) => ({
+  const AuthConfigs = ["docker.io", "example.org"].map((Registry) => ({
     Registry,
     Username: Registry,
     Password: "",
   }));
   const users: unknown[] = [];
   for (const image of ["example.org/app", "app", "example.com/app"])
-    await pinImage(specOf(image), undefined, RegistryAccess.parse({ Logins }), async (_, login) =>
+    await pinImage(specOf(image), undefined, RegistryAccess.parse({ AuthConfigs }), async (_, login) =>
       String(users.push(login?.Username)),
     );
   assert.deepEqual(users, ["example.org", "docker.io", undefined]);

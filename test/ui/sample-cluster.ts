@@ -1,12 +1,12 @@
 // What the daemon of a cluster of any size would answer.
 import { once } from "node:events";
 import type {
+  ContainerSummary,
   Flow,
   FlowEnd,
   FlowReport,
   Network,
   NodeList,
-  SandboxSummary,
   Task,
 } from "../../src/api/index.ts";
 import { groupBy } from "../../src/core/index.ts";
@@ -27,7 +27,7 @@ import {
 
 /** A manager's records, and what its nodes report. */
 export interface SampleCluster extends Records {
-  readonly sandboxes: readonly NodeList<SandboxSummary>[];
+  readonly containers: readonly NodeList<ContainerSummary>[];
   readonly flows: readonly Flow[];
 }
 
@@ -84,7 +84,7 @@ export function sampleCluster({
     );
   const ofService = groupBy(tasks, ({ Service }) => Service);
   const addressOf = (task: Task) => `10.0.${tasks.indexOf(task) >> 8}.${tasks.indexOf(task) & 255}`;
-  const sandboxOf = (task: Task, node: number): SandboxSummary => ({
+  const containerOf = (task: Task, node: number): ContainerSummary => ({
     ...sampleSummary,
     Name: task.Name,
     Networks: task.Networks,
@@ -131,9 +131,9 @@ export function sampleCluster({
       Desired: replicas,
     })),
     tasks,
-    sandboxes: nodes.map(({ Hostname }, at) => ({
+    containers: nodes.map(({ Hostname }, at) => ({
       Node: Hostname,
-      Items: tasks.filter(({ Node }) => Node === Hostname).map((task) => sandboxOf(task, at)),
+      Items: tasks.filter(({ Node }) => Node === Hostname).map((task) => containerOf(task, at)),
     })),
     flows: stacks.flatMap(flowsOf),
   };
@@ -164,7 +164,7 @@ export function fabricOf(cluster: SampleCluster): Fabric {
     ...emptyFabric,
     host: cluster.info.Name,
     problems: problemsOf(cluster, [], []),
-    ...trafficOf(flows, itemsOf(cluster, cluster.sandboxes), cluster.scope !== "node"),
+    ...trafficOf(flows, itemsOf(cluster, cluster.containers), cluster.scope !== "node"),
   };
 }
 
@@ -183,8 +183,8 @@ export function daemonOf(now: () => SampleCluster): Partial<AllOperations> {
       RootDir: "/",
       RunDir: "/",
       Networks: 0,
-      Sandboxes: 0,
-      SandboxesRunning: 0,
+      Containers: 0,
+      ContainersRunning: 0,
       MemoryBytes: 0,
       StoreRevision: 0,
     }),
@@ -193,7 +193,7 @@ export function daemonOf(now: () => SampleCluster): Partial<AllOperations> {
     services: async () => now().services,
     policies: () => now().policies,
     clusterTasks: async () => now().tasks,
-    clusterSandboxes: async () => now().sandboxes,
+    clusterContainers: async () => now().containers,
     clusterDoctor: async () => [],
     events: ({ signal }) => openStream([], signal),
     flows: ({ follow, signal }) =>

@@ -68,6 +68,6 @@ function parse<T>(text: string): T {
     // The answer comes from the user's own daemon. A check would load zod, which slows the start of every command.
     return (text === "" ? undefined : JSON.parse(text)) as T;
   } catch (cause) {
-    throw new WeftError("BAD_ANSWER", "the daemon's answer is not valid JSON", { cause });
+    throw new WeftError("INVALID_RESPONSE", "the daemon's answer is not valid JSON", { cause });
   }
 }

@@ -34,7 +34,7 @@ export class Channel {
     this.#session = session;
   }
 
-  /** Starts another program in the container. It ends when the channel closes. Its methods throw ANSWER_LOST and the daemon's errors. */
+  /** Starts another program in the container. It ends when the channel closes. Its methods throw RESPONSE_LOST and the daemon's errors. */
   exec(request: ChannelExecInput): AttachedProcess {
     return this.#process(channelPaths.exec, request);
   }
@@ -44,7 +44,7 @@ export class Channel {
     return this.#process(channelPaths.attach, request);
   }
 
-  /** Connects to a TCP port of the container. Throws CONNECTION_FAILED, TASK_NOT_RUNNING, SANDBOX_NOT_RUNNING and ANSWER_LOST. */
+  /** Connects to a TCP port of the container. Throws CONNECTION_FAILED, TASK_NOT_RUNNING, CONTAINER_NOT_RUNNING and RESPONSE_LOST. */
   async connect(port: number): Promise<Duplex> {
     const stream = this.#request(`${channelPaths.port}${port}`);
     await this.#accepted(stream);
@@ -132,14 +132,14 @@ export class Channel {
 
   #lost(): WeftError {
     return new WeftError(
-      "ANSWER_LOST",
+      "RESPONSE_LOST",
       `the connection to ${this.peer} broke: a daemon on the way has ended, or does not answer`,
     );
   }
 
   #invalid(): WeftError {
     return new WeftError(
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       `cannot read the answer of ${this.peer}: its daemon may have another version of weft`,
     );
   }

@@ -81,8 +81,8 @@ export class Connection {
 
   /**
    * Sends a request and resolves when the head of the answer has arrived. Throws the error that the server answered, or
-   * ANSWER_LOST or ABORTED. If it cannot reach the daemon, throws DAEMON_UNREACHABLE or DAEMON_FORBIDDEN; for a manager
-   * MANAGER_UNREACHABLE, CERTIFICATE_REFUSED, and the errors of the connection's own checks.
+   * RESPONSE_LOST or ABORTED. If it cannot reach the daemon, throws DAEMON_UNREACHABLE or DAEMON_FORBIDDEN; for a manager
+   * MANAGER_UNREACHABLE, CERTIFICATE_REJECTED, and the errors of the connection's own checks.
    */
   async send(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
     const answer = await this.#reach(request, signal);
@@ -102,7 +102,7 @@ export class Connection {
     return { connection: socket, peer: decodeURIComponent(String(headers[peerHeader] ?? "")) };
   }
 
-  /** Returns the whole body of an answer. Throws ANSWER_LOST when it is incomplete, and ABORTED when `signal` fired. */
+  /** Returns the whole body of an answer. Throws RESPONSE_LOST when it is incomplete, and ABORTED when `signal` fired. */
   async text(answer: http.IncomingMessage, signal: AbortSignal | undefined): Promise<string> {
     const chunks: Buffer[] = [];
     for await (const chunk of this.chunks(answer, signal)) chunks.push(chunk);
@@ -179,7 +179,7 @@ export class Connection {
       "tls" in this.#server ? managerFailure(this.#server, error) : daemonFailure(this.#server, error);
     if (unreachable !== undefined) return unreachable;
     return new WeftError(
-      "ANSWER_LOST",
+      "RESPONSE_LOST",
       `the connection to ${subject} broke before it answered: the request may have been carried out or not`,
       { cause: error },
     );
@@ -226,7 +226,7 @@ function managerFailure(
   if (/CERT|SIGNATURE|_TLS_|_SSL_|PURPOSE|INVALID_CA|PATH_LENGTH|UNSPECIFIED/.test(String(codeOf(cause)))) {
     const advice = certificateAdvice(String(codeOf(cause)));
     const message = `the machine at ${host}, port ${port}, does not prove that it is a manager of this cluster: ${messageOf(cause)}${advice}`;
-    return { subject, unreachable: new WeftError("CERTIFICATE_REFUSED", message, init) };
+    return { subject, unreachable: new WeftError("CERTIFICATE_REJECTED", message, init) };
   }
   if (!isConnectError(cause)) return { subject, unreachable: undefined };
   const message = `no manager answers at ${host}, port ${port}: ${messageOf(cause)}`;
@@ -291,18 +291,18 @@ function codeOf(error: unknown): unknown {
 
 /**
  * Converts a refused request's answer to the WeftError that the daemon threw. A code that this version does not know,
- * from a newer daemon, becomes BAD_ANSWER with the daemon's message. The details then contain the code.
+ * from a newer daemon, becomes INVALID_RESPONSE with the daemon's message. The details then contain the code.
  */
 export function errorOfAnswer(status: number, text: string): WeftError {
   const body = parse(text);
   if (body === undefined)
     return new WeftError(
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       `the daemon answered with status ${status}, but without an error message`,
     );
   const { message, code, details } = body;
   if (isErrorCode(code)) return new WeftError(code, message, { details });
-  return new WeftError("BAD_ANSWER", message, { details: { ...details, code, status } });
+  return new WeftError("INVALID_RESPONSE", message, { details: { ...details, code, status } });
 }
 
 interface ErrorAnswer {

@@ -3,9 +3,9 @@ import { WeftError } from "../../core/index.ts";
 /** The longest answer, and the longest line of a stream, in bytes. The daemon may be on a host that the user trusts less than this one. */
 const longestBytes = 256 * 1024 * 1024;
 
-/** Throws BAD_ANSWER if so many bytes are too many for an answer or a line. */
+/** Throws INVALID_RESPONSE if so many bytes are too many for an answer or a line. */
 export function checkLength(bytes: number): void {
-  if (bytes > longestBytes) throw new WeftError("BAD_ANSWER", "the daemon's answer has no end");
+  if (bytes > longestBytes) throw new WeftError("INVALID_RESPONSE", "the daemon's answer has no end");
 }
 
 /** Yields the lines of a UTF-8 stream without line ends. Skips empty lines. The last line needs no line end. */
@@ -36,7 +36,7 @@ export interface LogLine {
 const newline = 0x0a;
 const format = /^(\S+) (stdout|stderr) ([FP])\S* /;
 
-/** Parses the CRI's log format. Chunks may end anywhere in a line. Throws BAD_ANSWER for an invalid line. */
+/** Parses the CRI's log format. Chunks may end anywhere in a line. Throws INVALID_RESPONSE for an invalid line. */
 export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<LogLine> {
   let rest = Buffer.alloc(0);
   for await (const chunk of chunks) {
@@ -54,6 +54,6 @@ export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGener
 function lineIn(line: Buffer): LogLine {
   const [head = "", time = "", stream, part] = format.exec(line.toString("latin1", 0, 80)) ?? [];
   if (stream !== "stdout" && stream !== "stderr")
-    throw new WeftError("BAD_ANSWER", "the daemon answered an invalid log line");
+    throw new WeftError("INVALID_RESPONSE", "the daemon answered an invalid log line");
   return { time, stream, text: line.subarray(head.length, part === "P" ? -1 : undefined) };
 }

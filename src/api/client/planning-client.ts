@@ -13,9 +13,9 @@ export class PlanningClient extends WeftClient {
   protected override async *send(request: ApiRequest): AsyncGenerator<Uint8Array> {
     const { Method, Path, Body } = request;
     if (Method === "GET" || Path === "/v1/plan") return yield* super.send(request);
-    const { Status, Answer, Steps } = await this.plan({ Method, Path, Body });
-    if (Status >= 400) throw errorOfAnswer(Status, JSON.stringify(Answer));
+    const { Status, Response, Steps } = await this.plan({ Method, Path, Body });
+    if (Status >= 400) throw errorOfAnswer(Status, JSON.stringify(Response));
     this.steps.push(...Steps);
-    yield Buffer.from(JSON.stringify(Answer));
+    yield Buffer.from(JSON.stringify(Response));
   }
 }

@@ -10,7 +10,7 @@ import type { Channel } from "./channel.ts";
  *
  * When the daemon refuses a request, the method throws the daemon's WeftError. Every method also throws:
  * - DAEMON_UNREACHABLE or DAEMON_FORBIDDEN when it could not send the request.
- * - ANSWER_LOST when it sent the request but got no whole answer. The daemon may have carried out the request.
+ * - RESPONSE_LOST when it sent the request but got no whole answer. The daemon may have carried out the request.
  * - ABORTED when the client's signal fired.
  */
 export class WeftClient extends BaseClient {
@@ -46,15 +46,15 @@ export class WeftClient extends BaseClient {
     this.json("POST", "/v1/trace", { body });
   /** Streams a sandbox's packets as a pcapng file, until the sandbox ends. */
   readonly capture = (
-    sandbox: string,
+    container: string,
     query?: {
       /** Only the packets from and to this port. */
       readonly port?: number | undefined;
     },
   ): AsyncGenerator<Uint8Array> =>
-    this.bytes("GET", "/v1/sandboxes/{sandbox}/capture", { reference: sandbox, query });
+    this.bytes("GET", "/v1/containers/{container}/capture", { reference: container, query });
   /** Lists the counters of this host's running containers. */
-  readonly stats = (): Promise<readonly api.SandboxStats[]> => this.json("GET", "/v1/stats");
+  readonly stats = (): Promise<readonly api.ContainerStats[]> => this.json("GET", "/v1/stats");
   /** Lets the nodes probe each other now. A worker lists only its own probes. */
   readonly pingNodes = (): Promise<readonly api.NodePing[]> => this.json("POST", "/v1/cluster/ping");
   /** Checks every node. */
@@ -63,11 +63,11 @@ export class WeftClient extends BaseClient {
   readonly clusterEngines = (): Promise<readonly api.NodeEngines[]> =>
     this.json("GET", "/v1/cluster/engines");
   /** Lists the sandboxes of every node. */
-  readonly clusterSandboxes = (query?: {
+  readonly clusterContainers = (query?: {
     /** Lists stopped sandboxes too. */
     readonly all?: boolean | undefined;
     readonly filters?: api.Filters | undefined;
-  }): Promise<readonly api.NodeSandboxes[]> => this.json("GET", "/v1/cluster/sandboxes", { query });
+  }): Promise<readonly api.NodeContainers[]> => this.json("GET", "/v1/cluster/containers", { query });
   /** Lists the counters of the running containers of every node. */
   readonly clusterStats = (): Promise<readonly api.NodeStats[]> => this.json("GET", "/v1/cluster/stats");
   /** Creates a network. */
@@ -141,75 +141,76 @@ export class WeftClient extends BaseClient {
     readonly port?: string | undefined;
   }): AsyncGenerator<api.FlowReport> => this.lines("GET", "/v1/flows", { query });
   /** Creates a sandbox and connects it to its networks. */
-  readonly createSandbox = (
-    body: z.input<typeof api.SandboxCreate>,
+  readonly createContainer = (
+    body: z.input<typeof api.ContainerCreate>,
     query?: {
       /** Also start the command, in the background. */
       readonly start?: boolean | undefined;
     },
-  ): Promise<api.Created> => this.json("POST", "/v1/sandboxes", { body, query });
+  ): Promise<api.Created> => this.json("POST", "/v1/containers", { body, query });
   /** Lists sandboxes, newest first. */
-  readonly sandboxes = (query?: {
+  readonly containers = (query?: {
     /** Also list sandboxes that are not running. */
     readonly all?: boolean | undefined;
     readonly filters?: api.Filters | undefined;
-  }): Promise<readonly api.SandboxSummary[]> => this.json("GET", "/v1/sandboxes", { query });
+  }): Promise<readonly api.ContainerSummary[]> => this.json("GET", "/v1/containers", { query });
   /** Describes a sandbox. */
-  readonly sandbox = (sandbox: string): Promise<api.Sandbox> =>
-    this.json("GET", "/v1/sandboxes/{sandbox}", { reference: sandbox });
+  readonly container = (container: string): Promise<api.Container> =>
+    this.json("GET", "/v1/containers/{container}", { reference: container });
   /** Removes a sandbox. */
-  readonly removeSandbox = (
-    sandbox: string,
+  readonly removeContainer = (
+    container: string,
     query?: {
       /** Kill the command first if it is running. */
       readonly force?: boolean | undefined;
     },
-  ): Promise<void> => this.json("DELETE", "/v1/sandboxes/{sandbox}", { reference: sandbox, query });
+  ): Promise<void> => this.json("DELETE", "/v1/containers/{container}", { reference: container, query });
   /** Starts a sandbox's command, in the background. */
-  readonly startSandbox = (sandbox: string): Promise<void> =>
-    this.json("POST", "/v1/sandboxes/{sandbox}/start", { reference: sandbox });
+  readonly startContainer = (container: string): Promise<void> =>
+    this.json("POST", "/v1/containers/{container}/start", { reference: container });
   /** Stops a sandbox's command: sends its stop signal, and SIGKILL after the timeout. */
-  readonly stopSandbox = (
-    sandbox: string,
+  readonly stopContainer = (
+    container: string,
     query?: {
       /** Seconds until SIGKILL. Default: the sandbox's StopTimeout. */
       readonly timeout?: number | undefined;
     },
-  ): Promise<void> => this.json("POST", "/v1/sandboxes/{sandbox}/stop", { reference: sandbox, query });
+  ): Promise<void> => this.json("POST", "/v1/containers/{container}/stop", { reference: container, query });
   /** Sends a signal to a sandbox's command. */
-  readonly killSandbox = (
-    sandbox: string,
+  readonly killContainer = (
+    container: string,
     query?: {
       /** The signal's name or number. */
       readonly signal?: string | undefined;
     },
-  ): Promise<void> => this.json("POST", "/v1/sandboxes/{sandbox}/kill", { reference: sandbox, query });
+  ): Promise<void> => this.json("POST", "/v1/containers/{container}/kill", { reference: container, query });
   /** Stops a sandbox's command and starts it again. */
-  readonly restartSandbox = (
-    sandbox: string,
+  readonly restartContainer = (
+    container: string,
     query?: {
       /** Seconds until SIGKILL. Default: the sandbox's StopTimeout. */
       readonly timeout?: number | undefined;
     },
-  ): Promise<void> => this.json("POST", "/v1/sandboxes/{sandbox}/restart", { reference: sandbox, query });
+  ): Promise<void> =>
+    this.json("POST", "/v1/containers/{container}/restart", { reference: container, query });
   /** Waits until a sandbox's command has ended. Answers at once if it is not running. */
-  readonly waitSandbox = (
-    sandbox: string,
+  readonly waitContainer = (
+    container: string,
     query?: {
       /** Start the command first, and wait only for the end of this run. */
       readonly start?: boolean | undefined;
     },
   ): Promise<api.WaitResult> =>
-    this.json("POST", "/v1/sandboxes/{sandbox}/wait", { reference: sandbox, query });
+    this.json("POST", "/v1/containers/{container}/wait", { reference: container, query });
   /** Returns where a client on this host can connect to a sandbox's command. */
-  readonly attachSandbox = (sandbox: string): Promise<api.SandboxConsole> =>
-    this.json("POST", "/v1/sandboxes/{sandbox}/attach", { reference: sandbox });
+  readonly attachContainer = (container: string): Promise<api.ContainerConsole> =>
+    this.json("POST", "/v1/containers/{container}/attach", { reference: container });
   /** Lists the processes in a sandbox. */
-  readonly sandboxProcesses = (sandbox: string): Promise<readonly api.SandboxProcess[]> =>
-    this.json("GET", "/v1/sandboxes/{sandbox}/processes", { reference: sandbox });
+  readonly containerProcesses = (container: string): Promise<readonly api.ContainerProcess[]> =>
+    this.json("GET", "/v1/containers/{container}/processes", { reference: container });
   /** Returns the output of a sandbox's command as lines in the CRI's log format: `TIME stdout|stderr F|P TEXT`. P marks a piece of an output line, F the last piece. */
   readonly logs = (
-    sandbox: string,
+    container: string,
     query?: {
       /** The number of lines from the end, or `all`. Default: all. */
       readonly tail?: number | "all" | undefined;
@@ -221,7 +222,7 @@ export class WeftClient extends BaseClient {
       readonly follow?: boolean | undefined;
     },
   ): AsyncGenerator<Uint8Array> =>
-    this.bytes("GET", "/v1/sandboxes/{sandbox}/logs", { reference: sandbox, query });
+    this.bytes("GET", "/v1/containers/{container}/logs", { reference: container, query });
   /** Lists the images, newest first. */
   readonly images = (query?: { readonly filters?: api.Filters | undefined }): Promise<readonly api.Image[]> =>
     this.json("GET", "/v1/images", { query });
@@ -259,8 +260,8 @@ export class WeftClient extends BaseClient {
     readonly all?: boolean | undefined;
   }): Promise<api.ImageRemoval> => this.json("POST", "/v1/images/prune", { query });
   /** Asks a registry whether it accepts a login. The daemon does not keep the login. */
-  readonly checkLogin = (body: z.input<typeof api.Login>): Promise<void> =>
-    this.json("POST", "/v1/logins/check", { body });
+  readonly checkAuth = (body: z.input<typeof api.AuthConfig>): Promise<void> =>
+    this.json("POST", "/v1/auth", { body });
   /** Creates a volume, unless the host has it with the same options. */
   readonly createVolume = (body: z.input<typeof api.VolumeCreate>): Promise<api.Volume> =>
     this.json("POST", "/v1/volumes", { body });
@@ -416,7 +417,7 @@ export class WeftClient extends BaseClient {
   ): Promise<api.ServiceChange> =>
     this.json("POST", "/v1/services/{service}/update", { reference: service, body, query });
   /** Gives a service the configuration back that it had before the last change. */
-  readonly rollBackService = (service: string): Promise<api.ServiceChange> =>
+  readonly rollbackService = (service: string): Promise<api.ServiceChange> =>
     this.json("POST", "/v1/services/{service}/rollback", { reference: service });
   /** Removes a service. Its tasks end soon after. */
   readonly removeService = (service: string): Promise<void> =>
@@ -431,11 +432,11 @@ export class WeftClient extends BaseClient {
   readonly removeStack = (stack: string): Promise<readonly api.StackChange[]> =>
     this.json("DELETE", "/v1/stacks/{stack}", { reference: stack });
   /** Opens a channel to a sandbox, for its command, further programs and its ports. */
-  readonly sandboxChannel = (sandbox: string): Promise<Channel> =>
-    this.channel("POST", "/v1/sandboxes/{sandbox}/channel", { reference: sandbox });
+  readonly containerStream = (container: string): Promise<Channel> =>
+    this.channel("POST", "/v1/containers/{container}/stream", { reference: container });
   /** Opens a channel to a task on any node, for further programs and its ports. A service's name means one of its running tasks. */
-  readonly taskChannel = (task: string): Promise<Channel> =>
-    this.channel("POST", "/v1/tasks/{task}/channel", { reference: task });
+  readonly taskStream = (task: string): Promise<Channel> =>
+    this.channel("POST", "/v1/tasks/{task}/stream", { reference: task });
   /** Lists the container engines whose containers can use weft's networks. */
   readonly engines = (): Promise<readonly api.Engine[]> => this.json("GET", "/v1/engines");
   /** Lets a container engine use weft's networks. */
@@ -445,10 +446,10 @@ export class WeftClient extends BaseClient {
   readonly removeEngine = (engine: string): Promise<api.EngineChanges> =>
     this.json("DELETE", "/v1/engines/{engine}", { reference: engine });
   /** Connects a container of an engine to a network, and creates its sandbox first if it has none. */
-  readonly attachContainer = (body: z.input<typeof api.Attach>): Promise<api.SandboxEndpoint> =>
+  readonly createAttachment = (body: z.input<typeof api.Attach>): Promise<api.ContainerEndpoint> =>
     this.json("POST", "/v1/attachments", { body });
   /** Disconnects a container of an engine, and removes its sandbox with its last network. */
-  readonly detachContainer = (body: z.input<typeof api.Detach>): Promise<void> =>
+  readonly removeAttachment = (body: z.input<typeof api.Detach>): Promise<void> =>
     this.json("POST", "/v1/attachments/detach", { body });
   /** Returns this description. */
   readonly openapi = (): Promise<api.OpenApiDocument> => this.json("GET", "/v1/openapi.json");

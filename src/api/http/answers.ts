@@ -30,10 +30,17 @@ export function statusOf(error: unknown) {
   return code in statusOfCode ? statusOfCode[code as keyof typeof statusOfCode] : statusOfKind[error.kind];
 }
 
+/** API clients act on containers, so errors about the underlying CNM sandbox are reported as container errors. */
+const containerCodes: Readonly<Partial<Record<ErrorCode, ErrorCode>>> = {
+  SANDBOX_NOT_FOUND: "CONTAINER_NOT_FOUND",
+  SANDBOX_EXISTS: "CONTAINER_EXISTS",
+};
+
 /** Returns the body of the answer for `error`. Any error but a WeftError is a defect and gets the code INTERNAL. */
 export function errorBody(error: unknown): ErrorBody {
   if (!isWeftError(error)) return { message: `internal error: ${messageOf(error)}`, code: "INTERNAL" };
-  const { message, code, details } = error;
+  const { message, details } = error;
+  const code = containerCodes[error.code] ?? error.code;
   return Object.keys(details).length === 0 ? { message, code } : { message, code, details };
 }
 

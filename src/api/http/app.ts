@@ -31,7 +31,7 @@ export interface AnswerParts<Service> {
 export interface Dispatched {
   readonly Status: number;
   /** The parsed body; null when there is none. An ErrorBody from status 400 on. */
-  readonly Answer: unknown;
+  readonly Response: unknown;
 }
 
 /** Answers requests by a table of routes. */
@@ -81,7 +81,7 @@ export class Application<Service> {
     const { Method, Path, Body } = request;
     if (!Path.startsWith("/")) {
       const error = invalid(`Path: expected a path that begins with "/"`);
-      return { Status: statusOf(error), Answer: errorBody(error) };
+      return { Status: statusOf(error), Response: errorBody(error) };
     }
     const signal = new AbortController().signal;
     const bindings: Bindings = { service, signal, body: Body };
@@ -90,7 +90,7 @@ export class Application<Service> {
       bindings,
     );
     const text = await answer.text();
-    return { Status: answer.status, Answer: text === "" ? null : JSON.parse(text) };
+    return { Status: answer.status, Response: text === "" ? null : JSON.parse(text) };
   }
 
   #answer(exchange: Exchange, { sessionOf, log, observe, stop }: AnswerParts<Service>): void {

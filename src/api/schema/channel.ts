@@ -1,7 +1,7 @@
 // The messages inside a channel; see ../channel-protocol.ts. Each is one line of JSON.
 import { constants } from "node:os";
 import { z } from "zod";
-import { ExecCreate } from "./sandbox.ts";
+import { ExecCreate } from "./container.ts";
 
 const Characters = z.number().int().min(0).max(65_535);
 const Size = z.strictObject({ columns: Characters, rows: Characters });

@@ -138,10 +138,10 @@ export const Cluster = z
     Managers: z.number().int(),
     Quorum: z.strictObject({
       Reached: z.boolean().meta({ description: "Whether this manager takes changes." }),
-      Needed: z.number().int().meta({ description: "How many managers have to answer." }),
-      MayLose: z.number().int().meta({ description: "How many more managers may fail." }),
-      Silent: z.array(z.string()).meta({ description: "The managers that do not answer." }),
-      Leads: z
+      Required: z.number().int().meta({ description: "How many managers have to answer." }),
+      FaultTolerance: z.number().int().meta({ description: "How many more managers may fail." }),
+      Unreachable: z.array(z.string()).meta({ description: "The managers that do not answer." }),
+      Leader: z
         .boolean()
         .meta({ description: "Whether this manager places the tasks and replaces the keys." }),
       Advice: z.string().meta({ description: "What to do. Empty if all is well." }),
@@ -245,7 +245,7 @@ export const Node = z
             "The node's address and port outside the tunnel, as far as the node that answers knows.",
         }),
         Relay: z.boolean().meta({ description: "Whether the node passes on the packets of others." }),
-        Way: z.string().meta({
+        Path: z.string().meta({
           description:
             "From the node that answers: direct, or relay NAME. (silent) follows if nothing arrives. Empty for that node itself.",
         }),

@@ -1,14 +1,14 @@
 import { z } from "zod";
+import { ContainerSummary } from "./container.ts";
 import { Engine } from "./engine.ts";
 import { Time } from "./fields.ts";
 import { Finding } from "./host.ts";
-import { SandboxSummary } from "./sandbox.ts";
 import { ClusterVolume } from "./volume.ts";
 
 const Count = z.number().min(0).optional();
 
 /** The counters of a running container. Those that its host cannot tell are absent. */
-export const SandboxStats = z
+export const ContainerStats = z
   .strictObject({
     Name: z.string(),
     Read: Time,
@@ -20,8 +20,8 @@ export const SandboxStats = z
     TxBytes: Count,
     TxPackets: Count,
   })
-  .meta({ id: "SandboxStats" });
-export type SandboxStats = z.infer<typeof SandboxStats>;
+  .meta({ id: "ContainerStats" });
+export type ContainerStats = z.infer<typeof ContainerStats>;
 
 /** What one node's probes of another have found. */
 export const NodePing = z
@@ -34,7 +34,7 @@ export const NodePing = z
       .int()
       .optional()
       .meta({ description: "The largest IP packet that travels whole between the hosts, in bytes." }),
-    Way: z
+    Path: z
       .string()
       .optional()
       .meta({ description: "With WireGuard: direct, or relay NAME. (silent) follows if nothing arrives." }),
@@ -69,9 +69,9 @@ export const NodeFindings = nodeList(Finding, "NodeFindings");
 export type NodeFindings = z.infer<typeof NodeFindings>;
 export const NodeEngines = nodeList(Engine, "NodeEngines");
 export type NodeEngines = z.infer<typeof NodeEngines>;
-export const NodeSandboxes = nodeList(SandboxSummary, "NodeSandboxes");
-export type NodeSandboxes = z.infer<typeof NodeSandboxes>;
+export const NodeContainers = nodeList(ContainerSummary, "NodeContainers");
+export type NodeContainers = z.infer<typeof NodeContainers>;
 export const NodeVolumes = nodeList(ClusterVolume, "NodeVolumes");
 export type NodeVolumes = z.infer<typeof NodeVolumes>;
-export const NodeStats = nodeList(SandboxStats, "NodeStats");
+export const NodeStats = nodeList(ContainerStats, "NodeStats");
 export type NodeStats = z.infer<typeof NodeStats>;

@@ -8,7 +8,7 @@ const Count = z.number().int().min(0);
 /** The client or the server of a flow. */
 export const FlowEnd = z
   .strictObject({
-    Kind: z.enum(["container", "node", "outside"]),
+    Kind: z.enum(["container", "node", "external"]),
     Name: Text.meta({
       description: "Of an outside server, the name that the client has looked up. Otherwise its address.",
     }),

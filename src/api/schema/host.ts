@@ -25,8 +25,8 @@ export const Info = z
     RootDir: z.string(),
     RunDir: z.string(),
     Networks: z.number().int(),
-    Sandboxes: z.number().int(),
-    SandboxesRunning: z.number().int(),
+    Containers: z.number().int(),
+    ContainersRunning: z.number().int(),
     StartedAt: Time,
     MemoryBytes: z.number().int().meta({ description: "The daemon's resident memory in bytes." }),
     StoreRevision: z.number().int(),
@@ -46,7 +46,7 @@ export const DriftItem = z
         "Whose object it is, such as `network front` or `web on front`. Empty if the whole host shares it.",
     }),
     EndpointIDs: z.array(z.string()).optional().meta({ description: "The endpoints that use the object." }),
-    Wanted: z.unknown().optional(),
+    Expected: z.unknown().optional(),
     Found: z.unknown().optional(),
   })
   .meta({ id: "DriftItem" });
@@ -56,7 +56,7 @@ export type DriftItem = z.infer<typeof DriftItem>;
 export const RepairReport = z
   .strictObject({
     Repaired: z.array(z.string()),
-    Unrepaired: z.array(z.strictObject({ What: z.string(), Error: z.string() })),
+    Unrepaired: z.array(z.strictObject({ Resource: z.string(), Error: z.string() })),
   })
   .meta({ id: "RepairReport" });
 export type RepairReport = z.infer<typeof RepairReport>;
@@ -79,7 +79,7 @@ export const Event = z
   .strictObject({
     Id: z.string().meta({ description: "Pass this as `since` to continue with the next event." }),
     Time: Time,
-    Type: z.enum(["network", "policy", "sandbox", "host", "daemon", "node", "service", "task", "cluster"]),
+    Type: z.enum(["network", "policy", "container", "host", "daemon", "node", "service", "task", "cluster"]),
     Action: z.string(),
     Actor: z.strictObject({ Id: z.string(), Name: z.string(), Attributes: z.record(z.string(), z.string()) }),
   })
@@ -100,7 +100,7 @@ export type PlanRequest = z.infer<typeof PlanRequest>;
 export const Plan = z
   .strictObject({
     Status: z.number().int().meta({ description: "The HTTP status that the request would get." }),
-    Answer: z.unknown(),
+    Response: z.unknown(),
     Steps: z.array(
       z.strictObject({
         Step: z.enum(["create", "change", "delete", "start", "signal"]),

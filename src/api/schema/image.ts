@@ -1,22 +1,25 @@
 import { z } from "zod";
+import { HealthCheck } from "./container.ts";
 import { StringMap, Time } from "./fields.ts";
-import { HealthCheck } from "./sandbox.ts";
 
 /** A user's name and password at a registry. */
-export const Login = z
+export const AuthConfig = z
   .strictObject({
     Registry: z.string().meta({ description: "Its host, perhaps with a port. Docker Hub is docker.io." }),
     Username: z.string().max(1000),
     Password: z.string().max(20_000),
   })
-  .meta({ id: "Login" });
-export type Login = z.infer<typeof Login>;
+  .meta({ id: "AuthConfig" });
+export type AuthConfig = z.infer<typeof AuthConfig>;
 
 /** How the cluster asks the registries for the images of services. */
 export const RegistryAccess = z
   .strictObject({
-    Logins: z.array(Login).default([]).meta({ description: "The manager uses them to ask for digests." }),
-    ShareLogins: z.boolean().default(false).meta({
+    AuthConfigs: z
+      .array(AuthConfig)
+      .default([])
+      .meta({ description: "The manager uses them to ask for digests." }),
+    WithRegistryAuth: z.boolean().default(false).meta({
       description: "The managers keep the logins as secrets, and the nodes of the tasks pull with them.",
     }),
     Resolve: z.enum(["always", "changed", "never"]).default("always").meta({
@@ -31,7 +34,7 @@ export type RegistryAccess = z.infer<typeof RegistryAccess>;
 export const ImagePull = z
   .strictObject({
     Name: z.string(),
-    Login: Login.optional().meta({ description: "Default: the login of the daemon's user." }),
+    AuthConfig: AuthConfig.optional().meta({ description: "Default: the login of the daemon's user." }),
     IfMissing: z.boolean().default(false).meta({
       description: "Ask no registry if the host has the image, or if the host's Docker has it.",
     }),

@@ -1,5 +1,6 @@
 export * from "./channel.ts";
 export * from "./cluster.ts";
+export * from "./container.ts";
 export * from "./engine.ts";
 export * from "./error.ts";
 export * from "./explain.ts";
@@ -9,7 +10,6 @@ export * from "./host.ts";
 export * from "./image.ts";
 export * from "./network.ts";
 export * from "./policy.ts";
-export * from "./sandbox.ts";
 export * from "./secret.ts";
 export * from "./service.ts";
 export * from "./stack.ts";

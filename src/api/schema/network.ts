@@ -117,9 +117,9 @@ const NetworkService = z
 export const NetworkParent = z
   .strictObject({
     Interface: z.string(),
-    Origin: z.enum(["made", "adopted", "dummy"]).meta({
+    Origin: z.enum(["created", "adopted", "dummy"]).meta({
       description:
-        "made: a VLAN sub-interface that weft created. adopted: a link that weft did not create. dummy: a link that leads nowhere, for a network without the option parent.",
+        "created: a VLAN sub-interface that weft created. adopted: a link that weft did not create. dummy: a link that leads nowhere, for a network without the option parent.",
     }),
     MTU: z.number().int().meta({ description: "Bytes." }),
     VLAN: z
@@ -220,13 +220,13 @@ export type EndpointConfig = z.infer<typeof EndpointConfig>;
 
 /** The body of POST /v1/networks/{network}/connect. */
 export const NetworkConnect = EndpointConfig.omit({ Network: true })
-  .extend({ Sandbox: z.string() })
+  .extend({ Container: z.string() })
   .meta({ id: "NetworkConnect" });
 export type NetworkConnect = z.infer<typeof NetworkConnect>;
 
 /** The body of POST /v1/networks/{network}/disconnect. */
 export const NetworkDisconnect = z
-  .strictObject({ Sandbox: z.string(), Force: z.boolean().default(false) })
+  .strictObject({ Container: z.string(), Force: z.boolean().default(false) })
   .meta({ id: "NetworkDisconnect" });
 export type NetworkDisconnect = z.infer<typeof NetworkDisconnect>;
 

@@ -32,10 +32,12 @@ export const PolicyReport = z
     Warnings: z
       .array(z.string())
       .meta({ description: "One about a place in a policy begins as `policy db: ingress.0.from.1: `." }),
-    Unreached: z.array(z.strictObject({ Node: z.string(), Reason: z.string() })).meta({
+    UnreachableNodes: z.array(z.strictObject({ Node: z.string(), Reason: z.string() })).meta({
       description: "The nodes that may still enforce the former policies. All others enforce the new ones.",
     }),
-    Cut: z.array(Flow).meta({ description: "With DryRun, the open connections that the change would cut." }),
+    DroppedFlows: z
+      .array(Flow)
+      .meta({ description: "With DryRun, the open connections that the change would cut." }),
   })
   .meta({ id: "PolicyReport" });
 export type PolicyReport = z.infer<typeof PolicyReport>;
@@ -63,7 +65,7 @@ export const PolicyMatrix = z
     Groups: z
       .array(
         z.strictObject({
-          Kind: z.enum(["containers", "addresses", "name", "outside"]),
+          Kind: z.enum(["containers", "addresses", "name", "external"]),
           Members: z.array(z.string()),
         }),
       )

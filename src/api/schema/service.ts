@@ -1,11 +1,11 @@
 import { z } from "zod";
+import { CommandConfig, ContainerCreate, HealthCheck } from "./container.ts";
 import { Seconds, StringMap, Time } from "./fields.ts";
 import { RegistryAccess } from "./image.ts";
-import { CommandConfig, HealthCheck, SandboxCreate } from "./sandbox.ts";
 import { SecretReference } from "./secret.ts";
 
 /** What each task of a service runs. The other fields of a sandbox follow from the service. */
-export const TaskSandbox = SandboxCreate.omit({
+export const TaskContainer = ContainerCreate.omit({
   Name: true,
   Netns: true,
   Ports: true,
@@ -16,8 +16,8 @@ export const TaskSandbox = SandboxCreate.omit({
   Health: true,
 })
   .extend({ Command: CommandConfig.prefault({}) })
-  .meta({ id: "TaskSandbox" });
-export type TaskSandbox = z.infer<typeof TaskSandbox>;
+  .meta({ id: "TaskContainer" });
+export type TaskContainer = z.infer<typeof TaskContainer>;
 
 /** A published port of a service. */
 export const ServicePort = z
@@ -88,7 +88,7 @@ export const ServiceSpec = z
       .max(10_000, "a service can have at most 10000 replicas")
       .default(1)
       .meta({ description: "Only for replicated." }),
-    Sandbox: TaskSandbox.prefault({}),
+    Container: TaskContainer.prefault({}),
     Secrets: z.array(SecretReference).default([]),
     Configs: z.array(SecretReference).default([]),
     Health: HealthCheck.optional(),
@@ -269,7 +269,9 @@ export const ServiceProgress = z
   .strictObject({
     Services: z.array(Service).meta({ description: "In the order of the request." }),
     Tasks: z.array(Task).meta({ description: "At first all their tasks, and then those that have changed." }),
-    Forgotten: z.array(z.string()).meta({ description: "The ids of the tasks that are no longer listed." }),
+    RemovedTasks: z
+      .array(z.string())
+      .meta({ description: "The ids of the tasks that are no longer listed." }),
   })
   .meta({ id: "ServiceProgress" });
 export type ServiceProgress = z.infer<typeof ServiceProgress>;

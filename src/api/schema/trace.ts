@@ -57,8 +57,8 @@ export type TraceCause = z.infer<typeof TraceCause>;
 export const TraceHop = z
   .strictObject({
     Node: z.string(),
-    Place: z.string().meta({ description: "The name of a container, or of the node itself." }),
-    Way: z.enum(["there", "back"]),
+    Namespace: z.string().meta({ description: "The name of a container, or of the node itself." }),
+    Direction: z.enum(["forward", "return"]),
     Step: z.enum([
       ...[
         "name",
@@ -92,7 +92,7 @@ export const Trace = z
     Verdict: z.string(),
     Advice: z.string().meta({ description: "What to do. Empty if there is nothing to do." }),
     Hops: z.array(TraceHop),
-    AlsoFound: z.array(z.string()),
+    OtherFindings: z.array(z.string()),
     Evidence: z.unknown().optional().meta({
       description:
         "With Verbose, what the verdict was made from, for a report of a wrong one. Its form may change.",

@@ -11,7 +11,7 @@ interface AttachCommandOptions {
 /** `weft attach`. */
 export function attachCommand(command: Command, context: CliContext): void {
   command
-    .argument("<sandbox>", "Name or ID")
+    .argument("<container>", "Name or ID")
     .option("--no-stdin", "Do not forward standard input")
     .option("--detach-keys <keys>", "Keys that detach (default: ctrl-p,ctrl-q)")
     .addHelpText("after", details)

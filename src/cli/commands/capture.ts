@@ -4,7 +4,7 @@ import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
-import { withSandboxOrTask } from "./own-task.ts";
+import { withContainerOrTask } from "./own-task.ts";
 
 const help = `
 The format is pcapng. The capture ends with Ctrl-C, or with the container.
@@ -17,7 +17,7 @@ Examples:
 /** `weft capture`. */
 export function captureCommand(command: Command, context: CliContext): void {
   command
-    .argument("<sandbox>", "A container of any engine on this host")
+    .argument("<container>", "A container of any engine on this host")
     .option("-w, --write <file>", "Write to this file (default: standard output)")
     .option("--port <port>", "Only packets from and to this port", parsePort)
     .addHelpText("after", help)
@@ -26,11 +26,11 @@ export function captureCommand(command: Command, context: CliContext): void {
         const { terminals, cwd } = context.environment;
         if (write === "-" && terminals().stdout)
           throw new UsageError("packets are no text: add -w FILE, or | tcpdump -n -r -");
-        await withSandboxOrTask(context, name, async (sandbox) => {
+        await withContainerOrTask(context, name, async (container) => {
           const drops = new DropReader();
           let file: FileHandle | undefined;
           try {
-            for await (const chunk of context.client.capture(sandbox, { port })) {
+            for await (const chunk of context.client.capture(container, { port })) {
               // Only now, so that a wrong name leaves an existing file as it is. Packets can hold passwords.
               if (write !== "-") file ??= await openPrivate(resolve(cwd(), write));
               await (file === undefined ? context.print(chunk) : file.appendFile(chunk));

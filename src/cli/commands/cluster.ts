@@ -303,7 +303,7 @@ const keyListing: Listing<ClusterKeys["Keys"][number] & Omit<ClusterKeys, "Keys"
     { name: "ID", header: "KEY", value: ({ Id }) => Id },
     { name: "Use", header: "USE", value: ({ Use }) => Use },
     { name: "Changed", header: "CHANGED", value: ({ Changed }) => Changed },
-    { name: "Lagging", header: "NOT YET ON", value: ({ Lagging }) => Lagging.join(",") },
+    { name: "Lagging", header: "PENDING NODES", value: ({ Lagging }) => Lagging.join(",") },
   ],
   shown: ["ID", "Use", "Changed", "Lagging"],
 };

@@ -71,7 +71,7 @@ function namesFrom(context: CliContext): NameSource {
     networks: () => namesOf((client) => client.networks()),
     nodes: () =>
       namesOf(async (client) => (await client.nodes()).map(({ Hostname }) => ({ Name: Hostname }))),
-    sandboxes: () => namesOf((client) => client.sandboxes({ all: true })),
+    containers: () => namesOf((client) => client.containers({ all: true })),
     images: () =>
       namesOf(async (client) =>
         (await client.images()).flatMap(({ RepoTags }) => RepoTags.map((Name) => ({ Name }))),
@@ -102,7 +102,7 @@ interface Completion {
 interface NameSource {
   readonly networks: () => Promise<readonly string[]>;
   readonly nodes: () => Promise<readonly string[]>;
-  readonly sandboxes: () => Promise<readonly string[]>;
+  readonly containers: () => Promise<readonly string[]>;
   readonly images: () => Promise<readonly string[]>;
   readonly volumes: () => Promise<readonly string[]>;
   readonly contexts: () => readonly string[];
@@ -214,16 +214,16 @@ async function valuesOf(
   names: NameSource,
 ): Promise<Completion> {
   if (kind === "network" && current.startsWith("container:")) {
-    const sandboxes = await names.sandboxes();
+    const containers = await names.containers();
     return among(
-      sandboxes.map((name) => candidate(`container:${name}`)),
+      containers.map((name) => candidate(`container:${name}`)),
       current,
       prefix,
     );
   }
   if (kind === "network") return among((await names.networks()).map(candidate), current, prefix);
   if (kind === "node") return among((await names.nodes()).map(candidate), current, prefix);
-  if (kind === "sandbox") return among((await names.sandboxes()).map(candidate), current, prefix);
+  if (kind === "container") return among((await names.containers()).map(candidate), current, prefix);
   if (kind === "image") return among((await names.images()).map(candidate), current, prefix);
   if (kind === "volume") return among((await names.volumes()).map(candidate), current, prefix);
   if (kind === "context") return among(names.contexts().map(candidate), current, prefix);

@@ -74,7 +74,7 @@ async function purge(
     const { networkLossWarnings, refuseOtherFiles } = await import("../../daemon/index.ts");
     refuseOtherFiles(folders); // Before the daemon is stopped.
     const { client } = context;
-    await context.printWarnings(await networkLossWarnings(await client.engines(), await client.sandboxes()));
+    await context.printWarnings(await networkLossWarnings(await client.engines(), await client.containers()));
   }
   const volumes = `Named volumes will be ${options.volumes ? "DELETED" : "kept"}.`;
   const warning = `This will remove all containers, anonymous volumes, images and networks in ${folders.root}. ${volumes}`;

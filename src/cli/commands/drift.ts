@@ -12,15 +12,15 @@ const listing: Listing<DriftItem> = {
     { name: "Object", header: "OBJECT", value: (item) => item.Object },
     { name: "UsedBy", header: "USED BY", value: ({ UsedBy }) => shorten(UsedBy.join(", "), 40) },
     { name: "Difference", header: "DIFFERENCE", value: differenceText },
-    { name: "Wanted", header: "WANTED", value: ({ Wanted }) => JSON.stringify(Wanted) ?? "" },
+    { name: "Expected", header: "EXPECTED", value: ({ Expected }) => JSON.stringify(Expected) ?? "" },
     { name: "Found", header: "FOUND", value: ({ Found }) => JSON.stringify(Found) ?? "" },
   ],
   shown: ["Drift", "Object", "UsedBy", "Difference"],
 };
 
 /** Says what differs in a changed object, such as `mtu is 1400, not 1500`. Only names fields with long values. */
-function differenceText({ Wanted, Found }: DriftItem): string {
-  const wanted = Object.entries(Wanted ?? {}).map(
+function differenceText({ Expected, Found }: DriftItem): string {
+  const wanted = Object.entries(Expected ?? {}).map(
     ([field, value]) => [field, JSON.stringify(value)] as const,
   );
   const found = new Map(Object.entries(Found ?? {}).map(([field, value]) => [field, JSON.stringify(value)]));
@@ -64,6 +64,7 @@ async function repair(context: CliContext, { format }: DriftOptions): Promise<vo
   await context.print(
     format === "json" ? `${JSON.stringify(report)}\n` : Repaired.map((what) => `repaired ${what}\n`).join(""),
   );
-  for (const { What, Error: why } of Unrepaired) await context.printError(`cannot repair ${What}: ${why}`);
+  for (const { Resource, Error: why } of Unrepaired)
+    await context.printError(`cannot repair ${Resource}: ${why}`);
   if (Unrepaired.length > 0) throw new ExitError(1);
 }

@@ -19,7 +19,7 @@ export function eventsCommand(command: Command, context: CliContext): void {
     .option("--until <time>", "Stop at this time")
     .option(
       "-f, --filter <key=value>",
-      "Filter by type, event, network, sandbox, node, service or label",
+      "Filter by type, event, network, container, node, service or label",
       collectFilters,
     )
     .addHelpText("after", `\nA manager prints the events of the whole cluster.${timeFormats}`)

@@ -6,25 +6,25 @@ import type { CliContext } from "../context.ts";
 import { requireTerminal, runInForeground } from "../foreground/attach.ts";
 import { followProcess } from "../foreground/follow-process.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
-import { processOptions } from "../options/sandbox-options.ts";
+import { processOptions } from "../options/container-options.ts";
 import { addFieldOptions, type FieldsOf } from "../weft-command.ts";
-import { withSandboxOrAnyTask } from "./own-task.ts";
+import { withContainerOrAnyTask } from "./own-task.ts";
 
 /** `weft exec`. */
 export function execCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", processOptions)
-    .usage("[options] SANDBOX COMMAND [ARG…]")
-    .argument("<sandbox>", "Name or ID")
+    .usage("[options] CONTAINER COMMAND [ARG…]")
+    .argument("<container>", "Name or ID")
     .argument("<command...>", "Program and its arguments")
     .passThroughOptions()
     .addHelpText("after", examples)
     .action(async (name: string, args: readonly string[], options: ProcessValues) => {
       const program = await foregroundProgram(context, args, options);
-      await withSandboxOrAnyTask(
+      await withContainerOrAnyTask(
         context,
         name,
-        (sandbox) => execInSandbox(context, sandbox, program),
-        async () => execByChannel(context, await context.client.taskChannel(name), program),
+        (container) => execInContainer(context, container, program),
+        async () => execByChannel(context, await context.client.taskStream(name), program),
       );
     });
 }
@@ -40,22 +40,22 @@ export function serviceExecCommand(command: Command, context: CliContext): void 
     .addHelpText("after", serviceExamples)
     .action(async (name: string, args: readonly string[], options: ProcessValues) => {
       const program = await foregroundProgram(context, args, options);
-      await execByChannel(context, await context.client.taskChannel(name), program);
+      await execByChannel(context, await context.client.taskStream(name), program);
     });
 }
 
-async function execInSandbox(
+async function execInContainer(
   context: CliContext,
-  sandbox: string,
+  container: string,
   program: ForegroundProgram,
 ): Promise<void> {
   const { client } = context;
-  const { Config } = await client.sandbox(sandbox);
+  const { Config } = await client.container(container);
   if (Config.Command !== undefined)
-    return execByChannel(context, await client.sandboxChannel(sandbox), program);
+    return execByChannel(context, await client.containerStream(container), program);
   // A bare sandbox has no container to enter, so start one in its network namespace.
   const Command = { ...program.request, OpenStdin: program.input };
-  await runInForeground(context, { NetworkMode: `container:${sandbox}`, AutoRemove: true, Command });
+  await runInForeground(context, { NetworkMode: `container:${container}`, AutoRemove: true, Command });
 }
 
 /** Has the daemon at the other end of a channel run a program, and closes the channel. Throws as followProcess() does. */

@@ -23,8 +23,8 @@ export function flowsCommand(command: Command, context: CliContext): void {
     .option("-f, --follow", "Go on with new connections and their bytes")
     .option("--denied", "Only what policies deny, or would deny if they were not only audited")
     .option("--network <network>", "Only flows with an end on this network")
-    .option("--from <end>", "Only this client: a container, a service, a node, an address or a subnet")
-    .option("--to <end>", "Only this server, also a name such as *.example.org")
+    .option("--from <source>", "Only this client: a container, a service, a node, an address or a subnet")
+    .option("--to <destination>", "Only this server, also a name such as *.example.org")
     .option("--port <port>", "Only this port or range, such as 5432 or 53/udp")
     .addHelpText(
       "after",

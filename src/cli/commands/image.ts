@@ -38,10 +38,10 @@ export async function pull(
   Name: string,
   { IfMissing, quiet = false }: { readonly IfMissing: boolean; readonly quiet?: boolean | undefined },
 ): Promise<string> {
-  const Login = findLogin(parseImageName(Name), environment.env);
+  const AuthConfig = findLogin(parseImageName(Name), environment.env);
   const progress = new Progress(environment);
   const showsBytes = environment.terminals().stderr; // a log would get a line for each number
-  for await (const { Step, Bytes, Id, Error: failure } of client.pullImage({ Name, Login, IfMissing })) {
+  for await (const { Step, Bytes, Id, Error: failure } of client.pullImage({ Name, AuthConfig, IfMissing })) {
     if (failure !== undefined) throw new WeftError("IMAGE_UNAVAILABLE", failure);
     if (Id !== undefined) return Id;
     if (!quiet)
@@ -50,7 +50,7 @@ export async function pull(
         `image ${Name}: ${Step}${showsBytes && Bytes > 0 ? `, ${byteSizeText(Bytes)}` : ""}`,
       );
   }
-  throw new WeftError("ANSWER_LOST", `the daemon has not said how the pull of ${Name} has ended`);
+  throw new WeftError("RESPONSE_LOST", `the daemon has not said how the pull of ${Name} has ended`);
 }
 
 function pullCommand(command: Command, context: CliContext): void {

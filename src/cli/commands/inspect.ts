@@ -8,7 +8,7 @@ import { addFormatOption, parseTemplate, renderTemplate } from "../text/template
 
 /** How to find each kind of object. If several objects have a name, the first kind wins. */
 const finders = {
-  sandbox: ({ client }, name) => client.sandbox(name),
+  container: ({ client }, name) => client.container(name),
   network: ({ client }, name) => client.network(name),
   image: ({ client }, name) => client.image(name),
   volume: ({ client }, name) => client.volume(name),
@@ -21,20 +21,27 @@ const finders = {
 
 interface InspectOptions {
   readonly format?: string;
-  readonly type?: keyof typeof finders | "container";
+  readonly type?: keyof typeof finders;
 }
 
 /** `weft inspect`. */
 export function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .argument("<name...>", "Names or IDs of sandboxes, networks, images or other objects")
-    .addOption(
-      new Option("--type <type>", "Look only for this kind").choices([...Object.keys(finders), "container"]),
-    )
+    .addOption(new Option("--type <type>", "Look only for this kind").choices(Object.keys(finders)))
     .action(async (names: readonly string[], { format, type }: InspectOptions) => {
-      const find = type === undefined ? findAny : finders[type === "container" ? "sandbox" : type];
+      const find = type === undefined ? findAny : finders[type];
       await printObjects(context, names, format, (name) => find(context, name));
     });
+}
+
+/** `weft container inspect` and `weft sandbox inspect`. */
+export function containerInspectCommand(command: Command, context: CliContext): void {
+  addFormatOption(command)
+    .argument("<container...>", "Names or IDs")
+    .action((names: readonly string[], { format }: InspectOptions) =>
+      printObjects(context, names, format, (name) => context.client.container(name)),
+    );
 }
 
 async function findAny(context: CliContext, name: string): Promise<unknown> {

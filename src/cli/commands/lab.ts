@@ -9,7 +9,7 @@ import { requireLinux } from "../contexts/local-only.ts";
 import { localHost } from "../contexts/selected-daemon.ts";
 import { UsageError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
-import { processOptions } from "../options/sandbox-options.ts";
+import { processOptions } from "../options/container-options.ts";
 import {
   addColumnFilter,
   filteredByColumns,
@@ -35,18 +35,18 @@ export function labCommand(command: Command, context: CliContext): void {
   uiCommand(add("ui", "Show a live map of the lab in the browser"), context);
   add("cut", "Cut the connection between two nodes")
     .argument("<node>")
-    .argument("<other>")
+    .argument("<peer>")
     .action(async (node: string, other: string) => (await openLab(context)).lose(node, other, 100));
   add("loss", "Lose a share of what two nodes send to each other")
     .argument("<node>")
-    .argument("<other>")
+    .argument("<peer>")
     .argument("<percent>", "Such as 10%", percentOf)
     .action(async (node: string, other: string, percent: number) =>
       (await openLab(context)).lose(node, other, percent),
     );
   add("heal", "Restore the connection between two nodes, or all connections")
     .argument("[node]")
-    .argument("[other]")
+    .argument("[peer]")
     .action(async (...[node, other]: readonly (string | undefined)[]) => {
       if (node !== undefined && other === undefined) throw new UsageError("name two nodes, or none");
       const lab = await openLab(context);

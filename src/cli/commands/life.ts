@@ -4,7 +4,7 @@ import { addFieldOptions, count, markPlannable, renamed } from "../weft-command.
 
 /** `weft start`. */
 export function startCommand(command: Command, context: CliContext): void {
-  changeEach(command, context, (sandbox) => context.client.startSandbox(sandbox));
+  changeEach(command, context, (container) => context.client.startContainer(container));
 }
 
 interface TimeOptions {
@@ -13,15 +13,15 @@ interface TimeOptions {
 
 /** `weft stop`. */
 export function stopCommand(command: Command, context: CliContext): void {
-  changeEach(addTimeOption(command, context), context, (sandbox, { time }: TimeOptions) =>
-    context.client.stopSandbox(sandbox, { timeout: time }),
+  changeEach(addTimeOption(command, context), context, (container, { time }: TimeOptions) =>
+    context.client.stopContainer(container, { timeout: time }),
   );
 }
 
 /** `weft restart`. */
 export function restartCommand(command: Command, context: CliContext): void {
-  changeEach(addTimeOption(command, context), context, (sandbox, { time }: TimeOptions) =>
-    context.client.restartSandbox(sandbox, { timeout: time }),
+  changeEach(addTimeOption(command, context), context, (container, { time }: TimeOptions) =>
+    context.client.restartContainer(container, { timeout: time }),
   );
 }
 
@@ -37,8 +37,8 @@ function addTimeOption(command: Command, { environment }: CliContext): Command {
 /** `weft kill`. */
 export function killCommand(command: Command, context: CliContext): void {
   command.option("-s, --signal <signal>", "Signal to send (default: SIGKILL)");
-  changeEach(command, context, (sandbox, { signal = "SIGKILL" }: { readonly signal?: string }) =>
-    context.client.killSandbox(sandbox, { signal }),
+  changeEach(command, context, (container, { signal = "SIGKILL" }: { readonly signal?: string }) =>
+    context.client.killContainer(container, { signal }),
   );
 }
 
@@ -46,16 +46,16 @@ export function killCommand(command: Command, context: CliContext): void {
 export function rmCommand(command: Command, context: CliContext): void {
   command.option("-f, --force", "Kill and remove running sandboxes too");
   command.addOption(new Option("-v, --volumes").hideHelp()); // Docker's scripts ask for what weft does anyway
-  changeEach(command, context, (sandbox, { force = false }: { readonly force?: boolean }) =>
-    context.client.removeSandbox(sandbox, { force }),
+  changeEach(command, context, (container, { force = false }: { readonly force?: boolean }) =>
+    context.client.removeContainer(container, { force }),
   );
 }
 
 /** `weft wait`. */
 export function waitCommand(command: Command, context: CliContext): void {
-  command.argument("<sandbox...>", "Names or IDs").action(async (names: readonly string[]) => {
+  command.argument("<container...>", "Names or IDs").action(async (names: readonly string[]) => {
     await context.forEach(names, async (name) => {
-      const { StatusCode } = await context.client.waitSandbox(name);
+      const { StatusCode } = await context.client.waitContainer(name);
       await context.print(`${StatusCode ?? "unknown"}\n`);
     });
   });
@@ -65,10 +65,10 @@ export function waitCommand(command: Command, context: CliContext): void {
 function changeEach<Options>(
   command: Command,
   context: CliContext,
-  change: (sandbox: string, options: Options) => Promise<void>,
+  change: (container: string, options: Options) => Promise<void>,
 ): void {
   markPlannable(command)
-    .argument("<sandbox...>", "Names or IDs")
+    .argument("<container...>", "Names or IDs")
     .action((names: readonly string[], options: Options) =>
       context.forEach(names, async (name) => {
         await change(name, options);

@@ -30,7 +30,7 @@ export function loginCommand(command: Command, context: CliContext): void {
         if (Username === "" || Password === "")
           throw new UsageError("a login needs a user name and a password");
         const login = { Registry: registryOf(server ?? hub), Username, Password };
-        await context.client.checkLogin(login);
+        await context.client.checkAuth(login);
         await context.print(`Login succeeded. It is in ${saveLogin(login, env)}, not encrypted.\n`);
       },
     );

@@ -6,7 +6,7 @@ import { UsageError } from "../failures.ts";
 import { taskOutputLine } from "../text/task-output.ts";
 import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
-import { withSandboxOrAnyTask } from "./own-task.ts";
+import { withContainerOrAnyTask } from "./own-task.ts";
 
 /** The options of commands that print output. */
 export interface LogsOptions {
@@ -20,15 +20,15 @@ export interface LogsOptions {
 /** `weft logs`. */
 export function logsCommand(command: Command, context: CliContext): void {
   command
-    .argument("<sandbox>", "Name or ID; on a manager, also of a task on any node")
+    .argument("<container>", "Name or ID; on a manager, also of a task on any node")
     .option("-f, --follow", "Continue until the command exits");
   addLogOptions(command)
     .option("--until <time>", "Print only output before this time")
     .action((name: string, options: LogsOptions) =>
-      withSandboxOrAnyTask(
+      withContainerOrAnyTask(
         context,
         name,
-        (sandbox) => printLogs(context, sandbox, options),
+        (container) => printLogs(context, container, options),
         () => printLogsOfTask(context, name, options),
       ),
     );

@@ -84,9 +84,9 @@ function connectCommand(command: Command, context: CliContext): void {
   addFieldOptions(markPlannable(command), context.environment, "Options:", endpointOptions)
     .description("Connect a sandbox to a network")
     .argument("<network>", "Name or ID")
-    .argument("<sandbox>", "Name or ID")
-    .action(async (network: string, sandbox: string, fields: FieldsOf<typeof endpointOptions>) => {
-      await context.client.connect(network, { Sandbox: sandbox, ...fields });
+    .argument("<container>", "Name or ID")
+    .action(async (network: string, container: string, fields: FieldsOf<typeof endpointOptions>) => {
+      await context.client.connect(network, { Container: container, ...fields });
     });
 }
 
@@ -94,10 +94,10 @@ function disconnectCommand(command: Command, context: CliContext): void {
   markPlannable(command)
     .description("Disconnect a sandbox from a network")
     .argument("<network>", "Name or ID")
-    .argument("<sandbox>", "Name or ID")
+    .argument("<container>", "Name or ID")
     .option("-f, --force", "Do not fail if the sandbox does not exist")
-    .action(async (network: string, sandbox: string, { force = false }: { readonly force?: boolean }) => {
-      await context.client.disconnect(network, { Sandbox: sandbox, Force: force });
+    .action(async (network: string, container: string, { force = false }: { readonly force?: boolean }) => {
+      await context.client.disconnect(network, { Container: container, Force: force });
     });
 }
 

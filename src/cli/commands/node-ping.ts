@@ -15,15 +15,15 @@ const listing: Listing<NodePing> = {
       value: ({ RoundTripMs }) => (RoundTripMs === undefined ? "--" : `${RoundTripMs.toFixed(1)} ms`),
     },
     { name: "MTU", header: "MTU", value: ({ MTU }) => String(MTU ?? "--") },
-    { name: "Way", header: "WAY", value: ({ Way }) => Way ?? "" },
+    { name: "Path", header: "PATH", value: ({ Path }) => Path ?? "" },
     {
       name: "Problems",
       header: "PROBLEMS",
       value: ({ Problems }) => Problems.map(({ Message }) => Message).join("; "),
     },
   ],
-  shown: ["From", "To", "RoundTrip", "MTU", "Way", "Problems"],
-  shownIfFilled: ["Way"],
+  shown: ["From", "To", "RoundTrip", "MTU", "Path", "Problems"],
+  shownIfFilled: ["Path"],
 };
 
 const help = `

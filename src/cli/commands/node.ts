@@ -49,7 +49,7 @@ const listing: Listing<Node> = {
     { name: "Role", header: "ROLE", value: ({ Role }) => Role },
     { name: "Address", header: "ADDRESS", value: ({ Address }) => Address },
     { name: "Endpoint", header: "ENDPOINT", value: ({ Wireguard }) => Wireguard?.Endpoint ?? "" },
-    { name: "Way", header: "WAY", value: ({ Wireguard }) => Wireguard?.Way ?? "" },
+    { name: "Path", header: "PATH", value: ({ Wireguard }) => Wireguard?.Path ?? "" },
     { name: "Relay", header: "RELAY", value: ({ Wireguard }) => (Wireguard ? String(Wireguard.Relay) : "") },
     { name: "Version", header: "VERSION", value: ({ Version }) => Version },
     { name: "Self", header: "SELF", value: ({ Self }) => String(Self) },
@@ -65,11 +65,11 @@ const listing: Listing<Node> = {
     "Role",
     "Address",
     "Endpoint",
-    "Way",
+    "Path",
     "Self",
     "Message",
   ],
-  shownIfFilled: ["Endpoint", "Way"],
+  shownIfFilled: ["Endpoint", "Path"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 

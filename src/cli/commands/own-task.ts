@@ -16,17 +16,17 @@ export const noSuchTask: readonly ErrorCode[] = [
 const taskReference = /\.\d+$|\.[0-9a-f]{12}$|^[0-9a-f]{12,64}$/;
 
 /** Like {@link withSandboxOrTask}, but calls `useTask` for a task that has no such sandbox here. That needs a manager. */
-export async function withSandboxOrAnyTask(
+export async function withContainerOrAnyTask(
   context: CliContext,
   name: string,
-  use: (sandbox: string) => Promise<void>,
+  use: (container: string) => Promise<void>,
   useTask: () => Promise<void>,
 ): Promise<void> {
   try {
-    await withSandboxOrTask(context, name, use);
+    await withContainerOrTask(context, name, use);
   } catch (error) {
     // The sandbox of a task that an engine runs has no output.
-    const isElsewhere = isWeftError(error, "SANDBOX_NOT_FOUND") || isWeftError(error, "NO_OUTPUT");
+    const isElsewhere = isWeftError(error, "CONTAINER_NOT_FOUND") || isWeftError(error, "NO_LOGS");
     if (!isElsewhere || !taskReference.test(name)) throw error;
     await useTask().catch((ofTask: unknown) => {
       throw isWeftError(ofTask) && noSuchTask.includes(ofTask.code) ? error : ofTask;
@@ -38,16 +38,16 @@ export async function withSandboxOrAnyTask(
  * Calls `use` with a sandbox's name. If no sandbox has this name, it may mean a task that runs on this host: `web.1`, or `web` if the
  * service has one task here. Throws as `use` does.
  */
-export async function withSandboxOrTask(
+export async function withContainerOrTask(
   context: CliContext,
   name: string,
-  use: (sandbox: string) => Promise<void>,
+  use: (container: string) => Promise<void>,
 ): Promise<void> {
   try {
     await use(name);
   } catch (error) {
-    if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
-    const running = (await context.client.sandboxes({})).map(({ Name }) => Name);
+    if (!isWeftError(error, "CONTAINER_NOT_FOUND")) throw error;
+    const running = (await context.client.containers({})).map(({ Name }) => Name);
     const [task, second] = running.filter((one) => slotAndId.test(one) && shortNamesOf(one).includes(name));
     if (task === undefined || second !== undefined) throw error;
     // The user may have expected all tasks of the service.

@@ -92,28 +92,28 @@ function applyCommand(command: Command, context: CliContext): void {
 
 async function printReport(
   context: CliContext,
-  { Changes, Warnings, Unreached }: PolicyReport,
+  { Changes, Warnings, UnreachableNodes }: PolicyReport,
 ): Promise<void> {
   await context.print(Changes.map(({ Name, Action }) => `policy ${Name} ${Action}\n`).join(""));
   await context.printWarnings([
     ...Warnings,
-    ...Unreached.map(({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`),
+    ...UnreachableNodes.map(({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`),
   ]);
 }
 
 async function printDryRun(
   context: CliContext,
-  { Changes, Warnings, Unreached, Cut }: PolicyReport,
+  { Changes, Warnings, UnreachableNodes, DroppedFlows }: PolicyReport,
 ): Promise<void> {
   await context.print(Changes.map(({ Name, Action }) => `policy ${Name} would be ${Action}\n`).join(""));
   await context.print(
-    Cut.length === 0
+    DroppedFlows.length === 0
       ? "No open connection would be cut.\n"
-      : `\nThese open connections would be cut:\n${flowTable(Cut)}`,
+      : `\nThese open connections would be cut:\n${flowTable(DroppedFlows)}`,
   );
   await context.printWarnings([
     ...Warnings,
-    ...Unreached.map(({ Node, Reason }) => `the connections of ${Node} are missing: ${Reason}`),
+    ...UnreachableNodes.map(({ Node, Reason }) => `the connections of ${Node} are missing: ${Reason}`),
   ]);
 }
 
@@ -177,7 +177,7 @@ function suggestCommand(command: Command, context: CliContext): void {
     .action(async (reference: string, { for: ms = 60_000 }: { readonly for?: number }) => {
       const { Name: name, IPAM, NoPolicy } = await context.client.network(reference);
       if (NoPolicy !== undefined)
-        throw new WeftError("POLICY_REFUSED", `cannot suggest policies for network ${name}: ${NoPolicy}`);
+        throw new WeftError("POLICY_REJECTED", `cannot suggest policies for network ${name}: ${NoPolicy}`);
       const flows = await watchFlows(context, name, ms);
       const { suggestPolicies } = await import("../text/suggestion.ts"); // other commands start sooner without the schemas
       const { text, warnings } = suggestPolicies(

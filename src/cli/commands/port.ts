@@ -5,18 +5,18 @@ import { ExitError } from "../failures.ts";
 /** `weft port`. */
 export function portCommand(command: Command, context: CliContext): void {
   command
-    .argument("<sandbox>", "Name or ID")
+    .argument("<container>", "Name or ID")
     .argument("[port]", "Port of the sandbox, such as 80 or 53/udp (default: all)")
     .action(async (name: string, port: string | undefined) => {
-      const { Ports } = await context.client.sandbox(name);
+      const { Ports } = await context.client.container(name);
       const wanted = port === undefined || port.includes("/") ? port : `${port}/tcp`;
       if (wanted !== undefined && Ports[wanted] === undefined)
         throw new ExitError(1, `no public port '${port}' published for ${name}`);
-      for (const [sandboxPort, bindings] of Object.entries(Ports)) {
-        if (wanted !== undefined && wanted !== sandboxPort) continue;
+      for (const [containerPort, bindings] of Object.entries(Ports)) {
+        if (wanted !== undefined && wanted !== containerPort) continue;
         for (const { HostIp, HostPort } of bindings) {
           const address = `${HostIp.includes(":") ? `[${HostIp}]` : HostIp}:${HostPort}`;
-          await context.print(wanted === undefined ? `${sandboxPort} -> ${address}\n` : `${address}\n`);
+          await context.print(wanted === undefined ? `${containerPort} -> ${address}\n` : `${address}\n`);
         }
       }
     });

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { SandboxSummary } from "../../api/index.ts";
+import type { ContainerSummary } from "../../api/index.ts";
 import { durationText } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import {
@@ -14,9 +14,9 @@ import { printable, shorten } from "../text/printable.ts";
 import { allNodesOption, itemsOf, refuseIncomplete, withNodeColumn } from "./all-nodes.ts";
 import { imageText } from "./tasks.ts";
 
-const listing: Listing<SandboxSummary> = {
+const listing: Listing<ContainerSummary> = {
   columns: [
-    { name: "ID", header: "SANDBOX ID", value: ({ Id }, { whole }) => idText(Id, whole) },
+    { name: "ID", header: "CONTAINER ID", value: ({ Id }, { whole }) => idText(Id, whole) },
     { name: "Image", header: "IMAGE", value: ({ Image = "" }, { whole }) => imageText(Image, whole) },
     { name: "Command", header: "COMMAND", value: ({ Command }, { whole }) => quoted(Command, whole) },
     { name: "CreatedAt", header: "CREATED AT", value: ({ Created }) => Created },
@@ -43,31 +43,33 @@ function quoted(command: string, whole: boolean): string {
   return `"${printable(text.replaceAll(/["\\]/g, "\\$&"))}"`;
 }
 
+const filterKeys = "name, id, label, status, network, exited, publish, expose, before, since or is-task";
+
+type PsOptions = ListingOptions & { readonly all?: boolean; readonly allNodes?: boolean };
+
 /** `weft ps`. */
 export function psCommand(command: Command, context: CliContext): void {
   command.option("-a, --all", "Include stopped sandboxes").option(...allNodesOption);
-  sandboxListCommand(command, context, { all: false });
-}
-
-/** `weft ps`, and `weft sandbox ls`, which always lists all sandboxes. */
-export function sandboxListCommand(
-  command: Command,
-  context: CliContext,
-  defaults: { readonly all: boolean },
-) {
-  addListingOptions(
-    command,
-    "name, id, label, status, network, exited, publish, expose, before, since or is-task",
-  ).action(async (options: ListingOptions & { readonly all?: boolean; readonly allNodes?: boolean }) => {
-    const { all } = { ...defaults, ...options };
+  addListingOptions(command, filterKeys).action(async (options: PsOptions) => {
+    const { all = false } = options;
     if (options.allNodes) {
       const render = listingRenderer(withNodeColumn(listing), options);
-      const lists = await context.client.clusterSandboxes({ all, filters: options.filter });
+      const lists = await context.client.clusterContainers({ all, filters: options.filter });
       await context.print(render(itemsOf(lists), context.environment.now()));
       return refuseIncomplete(context, lists);
     }
     const render = listingRenderer(listing, options);
-    const sandboxes = await context.client.sandboxes({ all, filters: options.filter });
-    await context.print(render(sandboxes, context.environment.now()));
+    const containers = await context.client.containers({ all, filters: options.filter });
+    await context.print(render(containers, context.environment.now()));
+  });
+}
+
+/** `weft sandbox ls`. Lists the bare network namespaces: those that have neither a command nor an engine. */
+export function sandboxListCommand(command: Command, context: CliContext): void {
+  addListingOptions(command, filterKeys).action(async (options: ListingOptions) => {
+    const render = listingRenderer(listing, options);
+    const containers = await context.client.containers({ all: true, filters: options.filter });
+    const bare = containers.filter(({ Command, Engine }) => Command === "" && Engine === undefined);
+    await context.print(render(bare, context.environment.now()));
   });
 }

@@ -3,20 +3,20 @@ import { isWeftError, WeftError } from "../../core/index.ts";
 import type { CliContext, CliEnvironment } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { runInForeground } from "../foreground/attach.ts";
-import { healthFields, healthOptions } from "../options/health-options.ts";
 import {
   addCommandOptions,
-  addSandboxOptions,
+  addContainerOptions,
   type CommandValues,
+  type ContainerValues,
   commandFields,
-  type SandboxValues,
-  sandboxRequest,
-} from "../options/sandbox-options.ts";
+  containerRequest,
+} from "../options/container-options.ts";
+import { healthFields, healthOptions } from "../options/health-options.ts";
 import { addFieldOptions, type FieldsOf, markPlannable } from "../weft-command.ts";
 import { pull } from "./image.ts";
 import { hostProgram, imageAndCommand, withRootfsAdvice } from "./image-or-program.ts";
 
-type RunOptions = SandboxValues &
+type RunOptions = ContainerValues &
   CommandValues &
   FieldsOf<typeof healthOptions> & {
     readonly detach?: boolean;
@@ -27,26 +27,37 @@ type RunOptions = SandboxValues &
 
 /** `weft run`. */
 export function runCommand(command: Command, context: CliContext): void {
+  command
+    .option("-d, --detach", "Run in the background and print the sandbox ID")
+    .option("--detach-keys <keys>", "Keys that detach (default: ctrl-p,ctrl-q)")
+    .addHelpText("after", examples);
+  defineCreation(command, context, { start: true });
+}
+
+/** `weft create`. */
+export function createCommand(command: Command, context: CliContext): void {
+  defineCreation(command, context, { start: false });
+}
+
+/** Adds the arguments, options and action that `run` and `create` share. */
+function defineCreation(command: Command, context: CliContext, { start }: { readonly start: boolean }): void {
   const { environment } = context;
   const when = new Option("--pull <when>", "When to pull the image; by default if it is missing");
   markPlannable(command)
     .usage("[options] IMAGE [COMMAND [ARG…]]")
     .argument("<command...>", "Image and its command; with --rootfs, only the command")
     .passThroughOptions()
-    .option("-d, --detach", "Run in the background and print the sandbox ID")
-    .option("--detach-keys <keys>", "Keys that detach (default: ctrl-p,ctrl-q)")
     .addOption(when.choices(["missing", "always", "never"]))
     .option("-q, --quiet", "Show no progress of the pull");
-  addSandboxOptions(command, environment);
+  addContainerOptions(command, environment);
   addCommandOptions(command, environment);
-  addFieldOptions(command, environment, "Health:", healthOptions)
-    .addHelpText("after", examples)
-    .action(async (words: readonly string[], options: RunOptions) => {
+  addFieldOptions(command, environment, "Health:", healthOptions).action(
+    async (words: readonly string[], options: RunOptions) => {
       if (options.AutoRemove === true && (options.RestartPolicy?.Name ?? "no") !== "no")
         throw new UsageError("conflicting options: cannot specify both --restart and --rm");
       const { Image, Args } = imageAndCommand(words, options.Rootfs);
       const request = {
-        ...sandboxRequest(options),
+        ...containerRequest(options),
         Health: healthFields(undefined, options),
         Command: { Image, ...commandFields(Args, options, environment) },
       };
@@ -54,18 +65,21 @@ export function runCommand(command: Command, context: CliContext): void {
         await pull(context, Image, { IfMissing: options.pull !== "always", quiet: options.quiet }).catch(
           async (cause: unknown) => {
             if (isWeftError(cause) && cause.code.startsWith("DAEMON_")) throw cause;
-            throw new ExitError(125, await withRootfsAdvice(cause, command, words, environment), { cause });
+            throw new ExitError(start ? 125 : 1, await withRootfsAdvice(cause, command, words, environment), {
+              cause,
+            });
           },
         );
       try {
-        if (options.detach === true || context.isPlanning)
-          await context.printCreated(await context.client.createSandbox(request, { start: true }));
+        if (!start || options.detach === true || context.isPlanning)
+          await context.printCreated(await context.client.createContainer(request, { start }));
         else await runInForeground(context, request, options.detachKeys);
       } catch (error) {
         if (options.Rootfs !== "/" || !isWeftError(error, "COMMAND_NOT_FOUND")) throw error;
         throw await withAdvice(error, Args[0] ?? "", environment);
       }
-    });
+    },
+  );
 }
 
 const examples = `
@@ -75,7 +89,7 @@ Examples:
   weft run --rootfs / -it sh                    a shell on a private copy of this host's files
   weft run --rootfs / --network name=front,alias=api,ip=10.7.0.9 ./server --port 80
 
---network also takes host, none and container:SANDBOX.
+--network also takes host, none and container:CONTAINER.
 
 The exit status is the command's, or 125 if weft failed, 126 if the command cannot be
 executed, 127 if it was not found.`;

@@ -1,36 +1,39 @@
 import type { Command } from "commander";
-import type { SandboxCreateInput } from "../../api/index.ts";
+import type { ContainerCreateInput } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
 import { daemonPath } from "../contexts/daemon-path.ts";
 import { UsageError } from "../failures.ts";
-import { addSandboxOptions, type SandboxValues, sandboxRequest } from "../options/sandbox-options.ts";
-import { addFormatOption } from "../text/template.ts";
+import { addContainerOptions, type ContainerValues, containerRequest } from "../options/container-options.ts";
 import { count, markPlannable } from "../weft-command.ts";
-import { printObjects } from "./inspect.ts";
+import { containerInspectCommand } from "./inspect.ts";
 import { rmCommand } from "./life.ts";
 import { sandboxListCommand } from "./ps.ts";
 
 /** `weft sandbox …`. */
 export function sandboxCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
-  sandboxListCommand(command.command("ls").alias("list").description("List all sandboxes"), context, {
-    all: true,
-  });
-  inspectCommand(command.command("inspect"), context);
+  sandboxListCommand(
+    command.command("ls").alias("list").description("List bare network namespaces"),
+    context,
+  );
+  containerInspectCommand(
+    command.command("inspect").description("Print details of sandboxes as JSON"),
+    context,
+  );
   rmCommand(command.command("rm").alias("remove").description("Remove sandboxes"), context);
 }
 
-type CreateOptions = SandboxValues & { readonly netns?: string; readonly pid?: number };
+type CreateOptions = ContainerValues & { readonly netns?: string; readonly pid?: number };
 
 function createCommand(command: Command, context: CliContext): void {
-  addSandboxOptions(markPlannable(command), context.environment)
+  addContainerOptions(markPlannable(command), context.environment)
     .description("Create a sandbox without a command, or for an existing network namespace")
     .option("--netns <path>", "Network namespace (default: a new one)")
     .option("--pid <pid>", "Process whose network namespace to use", count)
     .addHelpText("after", examples)
     .action(async (options: CreateOptions) => {
-      const request = { ...sandboxRequest(options), ...namespaceOf(options, context) };
-      await context.printCreated(await context.client.createSandbox(request, { start: false }));
+      const request = { ...containerRequest(options), ...namespaceOf(options, context) };
+      await context.printCreated(await context.client.createContainer(request, { start: false }));
     });
 }
 
@@ -42,19 +45,10 @@ Examples:
 function namespaceOf(
   { netns, pid }: CreateOptions,
   { environment }: CliContext,
-): Pick<SandboxCreateInput, "Netns"> {
+): Pick<ContainerCreateInput, "Netns"> {
   if (netns !== undefined && pid !== undefined)
     throw new UsageError("conflicting options: cannot specify both --netns and --pid");
   if (pid === 0) throw new UsageError("invalid --pid 0: it should be the number of a process");
   if (pid !== undefined) return { Netns: `/proc/${pid}/ns/net` };
   return netns === undefined ? {} : { Netns: daemonPath(netns, environment) };
-}
-
-function inspectCommand(command: Command, context: CliContext): void {
-  addFormatOption(command)
-    .description("Print details of sandboxes as JSON")
-    .argument("<sandbox...>", "Names or IDs")
-    .action(async (names: readonly string[], { format }: { readonly format?: string }) => {
-      await printObjects(context, names, format, (name) => context.client.sandbox(name));
-    });
 }

@@ -77,7 +77,7 @@ function createCommand(command: Command, context: CliContext): void {
         // A command that waits learns whether the nodes can pull the image.
         const created =
           given.detach && Image && Warnings.length > 0 ? await context.client.service(Id) : undefined;
-        const last = isUnresolved(created?.Spec.Sandbox.Command.Image) ? Warnings.pop() : undefined;
+        const last = isUnresolved(created?.Spec.Container.Command.Image) ? Warnings.pop() : undefined;
         await context.printCreated({ Id, Warnings: last ? [...Warnings, await explain(last)] : Warnings });
         await waitForServices(context, [{ name: Name, version: Version }], given);
       } catch (cause) {
@@ -114,20 +114,20 @@ export const serviceListing: Listing<Service> = {
       name: "Command",
       header: "COMMAND",
       value: ({ Spec }, { whole }) => {
-        const command = Spec.Sandbox.Command.Args.join(" ");
-        return `${imageText(Spec.Sandbox.Command.Image ?? "", whole)} ${whole ? command : shorten(command, 30)}`.trim();
+        const command = Spec.Container.Command.Args.join(" ");
+        return `${imageText(Spec.Container.Command.Image ?? "", whole)} ${whole ? command : shorten(command, 30)}`.trim();
       },
     },
     {
       name: "Image",
       header: "IMAGE",
-      value: ({ Spec }, { whole }) => imageText(Spec.Sandbox.Command.Image ?? "", whole),
+      value: ({ Spec }, { whole }) => imageText(Spec.Container.Command.Image ?? "", whole),
     },
     {
       name: "Networks",
       header: "NETWORKS",
-      value: ({ Spec: { Sandbox } }) =>
-        Sandbox.NetworkMode || Sandbox.Networks.map(({ Network }) => Network).join(","),
+      value: ({ Spec: { Container } }) =>
+        Container.NetworkMode || Container.Networks.map(({ Network }) => Network).join(","),
     },
     { name: "Ports", header: "PORTS", value: ({ Spec }) => portsText(Spec.Ports) },
     { name: "Update", header: "UPDATE", value: ({ UpdateStatus }) => UpdateStatus?.State ?? "" },
@@ -223,7 +223,7 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
       const isTrusted = !context.isRemote || given.Image !== undefined || given.withRegistryAuth === true;
       const Registries = await registryAccess(
         context,
-        isTrusted ? [spec.Sandbox?.Command?.Image] : [],
+        isTrusted ? [spec.Container?.Command?.Image] : [],
         given,
       );
       const { Warnings, Version: version } = await context.client.updateService(
@@ -232,7 +232,7 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
         { version: Version },
       );
       await context.printWarnings(Warnings);
-      const { Image } = Spec.Sandbox.Command;
+      const { Image } = Spec.Container.Command;
       if (Image !== undefined && given.Image === Image && spec.ForceUpdate === Spec.ForceUpdate)
         await context.printWarnings([
           `service ${name} has the image ${Image} already: if the nodes have a new image with this name, add --force`,
@@ -256,7 +256,7 @@ function rollBackCommand(command: Command, context: CliContext): void {
 }
 
 async function rollBack(context: CliContext, name: string, options: WaitOptions): Promise<void> {
-  const { Version: version } = await context.client.rollBackService(name);
+  const { Version: version } = await context.client.rollbackService(name);
   await context.print(`${name}\n`);
   await waitForServices(context, [{ name, version }], options);
 }

@@ -52,7 +52,7 @@ function deployCommand(command: Command, context: CliContext): void {
         spec.Services = spec.Services.map(
           replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
         );
-      const images = spec.Services.map(({ Sandbox }) => Sandbox?.Command?.Image);
+      const images = spec.Services.map(({ Container }) => Container?.Command?.Image);
       const request = {
         ...spec,
         Registries: await registryAccess(context, images, options),
@@ -74,11 +74,11 @@ function deployCommand(command: Command, context: CliContext): void {
 
 function replacingDockerSocket(path: string): (spec: ServiceSpecInput) => ServiceSpecInput {
   return (spec) => {
-    const { Command } = spec.Sandbox ?? {};
+    const { Command } = spec.Container ?? {};
     const Mounts = Command?.Mounts?.map((mount) =>
       isDockerSocket(mount.Source ?? "") ? { ...mount, Source: path } : mount,
     );
-    return { ...spec, Sandbox: { ...spec.Sandbox, Command: { ...Command, Mounts } } };
+    return { ...spec, Container: { ...spec.Container, Command: { ...Command, Mounts } } };
   };
 }
 

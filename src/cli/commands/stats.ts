@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { NodeList, SandboxStats } from "../../api/index.ts";
+import type { ContainerStats, NodeList } from "../../api/index.ts";
 import { byteSizeText, systemClock } from "../../core/index.ts";
 import { type CliContext, write } from "../context.ts";
 import { ExitError } from "../failures.ts";
@@ -15,7 +15,7 @@ import {
 } from "./all-nodes.ts";
 
 /** A container's counters, with what has changed per second since the sample before. */
-interface Usage extends SandboxStats {
+interface Usage extends ContainerStats {
   readonly CpuPercent: number | undefined;
   readonly RxBytesPerSecond: number | undefined;
   readonly TxBytesPerSecond: number | undefined;
@@ -61,7 +61,7 @@ interface StatsOptions {
 /** `weft stats`. */
 export function statsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
-    .argument("[sandbox...]", "Names of containers or services (default: all that run)")
+    .argument("[container...]", "Names of containers or services (default: all that run)")
     .option(...allNodesOption)
     .option("--no-stream", "Print one table, also on a terminal")
     .action(async (names: readonly string[], options: StatsOptions) => {
@@ -70,7 +70,7 @@ export function statsCommand(command: Command, context: CliContext): void {
         options.allNodes ? withNodeColumn(listing) : listing,
         options,
       );
-      const sample = async (): Promise<readonly NodeList<SandboxStats>[]> =>
+      const sample = async (): Promise<readonly NodeList<ContainerStats>[]> =>
         options.allNodes ? client.clusterStats() : [{ Node: "", Items: [...(await client.stats())] }];
       const isLive = options.stream && environment.terminals().stdout;
       for (let before = await sample(); ; ) {
@@ -101,8 +101,8 @@ function isCalled(container: string, name: string): boolean {
 
 /** Adds the rates to the later of two samples. A container that has started or restarted between them has none. */
 export function withRates(
-  before: readonly OnNode<SandboxStats>[],
-  after: readonly OnNode<SandboxStats>[],
+  before: readonly OnNode<ContainerStats>[],
+  after: readonly OnNode<ContainerStats>[],
 ): readonly OnNode<Usage>[] {
   const former = new Map(before.map((stats) => [`${stats.Node} ${stats.Name}`, stats]));
   return after.map((now) => {

@@ -1,11 +1,11 @@
 import type { Command } from "commander";
-import type { SandboxProcess } from "../../api/index.ts";
+import type { ContainerProcess } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
-import { withSandboxOrTask } from "./own-task.ts";
+import { withContainerOrTask } from "./own-task.ts";
 
-const listing: Listing<SandboxProcess> = {
+const listing: Listing<ContainerProcess> = {
   columns: [
     { name: "Pid", header: "PID", value: ({ Pid }) => String(Pid) },
     { name: "ParentPid", header: "PPID", value: ({ ParentPid }) => String(ParentPid) },
@@ -20,11 +20,11 @@ const listing: Listing<SandboxProcess> = {
 /** `weft top`. */
 export function topCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .argument("<sandbox>", "Name or ID")
+    .argument("<container>", "Name or ID")
     .action(async (name: string, options: { readonly format?: string }) => {
       const render = listingRenderer(listing, options);
-      await withSandboxOrTask(context, name, async (sandbox) => {
-        const processes = await context.client.sandboxProcesses(sandbox);
+      await withContainerOrTask(context, name, async (container) => {
+        const processes = await context.client.containerProcesses(container);
         await context.print(render(processes, 0));
       });
     });

@@ -67,13 +67,15 @@ function parseSize(text: string): number {
 
 const lastSteps: readonly TraceHop["Step"][] = ["dropped", "lost", "not seen"];
 
-function traceLines({ Hops, Reachable, Verdict, Advice, AlsoFound }: Trace): readonly Line[] {
-  const width = Math.max(0, ...Hops.map(({ Place }) => printable(Place).length));
-  const hops = Hops.flatMap(({ Place, Way, Step, Text, Rules }, at): Line[] => {
+function traceLines({ Hops, Reachable, Verdict, Advice, OtherFindings }: Trace): readonly Line[] {
+  const width = Math.max(0, ...Hops.map(({ Namespace }) => printable(Namespace).length));
+  const hops = Hops.flatMap(({ Namespace, Direction, Step, Text, Rules }, at): Line[] => {
     const isLast = lastSteps.includes(Step);
-    const text = `${printable(Place).padEnd(width)}  ${(isLast ? Step.toUpperCase() : Step).padEnd(8)}  ${Text}`;
+    const text = `${printable(Namespace).padEnd(width)}  ${(isLast ? Step.toUpperCase() : Step).padEnd(8)}  ${Text}`;
     return [
-      ...(Way === "back" && Hops[at - 1]?.Way === "there" ? [{ text: "" }, { text: "The answer:" }] : []),
+      ...(Direction === "return" && Hops[at - 1]?.Direction === "forward"
+        ? [{ text: "" }, { text: "The answer:" }]
+        : []),
       ...Rules.map((rule) => ({ text: `${" ".repeat(width + 2)}rule      ${rule}` })),
       { text, level: isLast ? "problem" : undefined },
     ];
@@ -83,6 +85,6 @@ function traceLines({ Hops, Reachable, Verdict, Advice, AlsoFound }: Trace): rea
     ...(hops.length === 0 ? [] : [{ text: "" }]),
     { text: Verdict, level: Reachable ? "ok" : "problem" },
     ...(Advice === "" ? [] : Advice.split("\n", 4).map((text) => ({ text }))),
-    ...AlsoFound.map((text) => ({ text: `Also found: ${text}` })),
+    ...OtherFindings.map((text) => ({ text: `Also found: ${text}` })),
   ];
 }

@@ -82,9 +82,9 @@ async function printLastLogLines({ client, environment }: CliContext, task: stri
 async function* follow({ client }: CliContext, names: readonly string[]) {
   for (;;) {
     const tasks = new Map<string, Task>();
-    for await (const { Services, Tasks, Forgotten } of client.serviceProgress({ Services: [...names] })) {
+    for await (const { Services, Tasks, RemovedTasks } of client.serviceProgress({ Services: [...names] })) {
       for (const task of Tasks) tasks.set(task.Id, task);
-      for (const id of Forgotten) tasks.delete(id);
+      for (const id of RemovedTasks) tasks.delete(id);
       yield { services: Services, tasks: [...tasks.values()].sort(inListOrder) };
     }
   }

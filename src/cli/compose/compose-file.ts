@@ -60,7 +60,7 @@ function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
   reportUnsupported(file.unread());
 
   const used = new Set(
-    Services.flatMap(({ Sandbox }) => Sandbox?.Networks ?? []).map(({ Network }) => Network),
+    Services.flatMap(({ Container }) => Container?.Networks ?? []).map(({ Network }) => Network),
   );
   for (const [key, network] of file.get("networks")?.entries() ?? [])
     if (declarations.networks.get(key)?.request && !used.has(declarations.networks.get(key)?.name ?? ""))

@@ -8,7 +8,7 @@ import { deploymentOf } from "./service-deploy.ts";
 import { healthOf, processOf, wordsOf } from "./service-process.ts";
 import { mountsOf, secretsOf } from "./service-volumes.ts";
 
-type SandboxFields = NonNullable<ServiceSpecInput["Sandbox"]>;
+type ContainerFields = NonNullable<ServiceSpecInput["Container"]>;
 
 /** Translates the service `key` of a Compose file (compose-spec, 05-services.md and deploy.md). */
 export function serviceOf(key: string, service: ComposeValue, declarations: Declarations): ServiceSpecInput {
@@ -26,8 +26,8 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
     Failover: service.get("x-weft-failover")?.oneOf("auto", "manual"),
     Health: healthOf(service.get("healthcheck")),
     Ports: isOnHost ? [] : Ports,
-    Sandbox: {
-      ...sandboxOf(service),
+    Container: {
+      ...containerOf(service),
       ...networks,
       Command: {
         ...rootOf(service),
@@ -52,7 +52,7 @@ function rootOf(service: ComposeValue) {
   return { Image, Rootfs: rootfs?.text() };
 }
 
-function sandboxOf(service: ComposeValue): SandboxFields {
+function containerOf(service: ComposeValue): ContainerFields {
   const grace = service.get("stop_grace_period")?.seconds();
   const hosts = service.get("extra_hosts")?.pairs();
   return {
@@ -70,7 +70,7 @@ function sandboxOf(service: ComposeValue): SandboxFields {
   };
 }
 
-function loggingOf(logging: ComposeValue | undefined): SandboxFields["LogConfig"] {
+function loggingOf(logging: ComposeValue | undefined): ContainerFields["LogConfig"] {
   if (logging === undefined) return undefined;
   const options = logging.get("options");
   const { "max-size": _, "max-file": __, ...others } = options?.record() ?? {};
@@ -85,7 +85,7 @@ function loggingOf(logging: ComposeValue | undefined): SandboxFields["LogConfig"
 /** The networks that each node has for itself. */
 const networkModes = ["host", "none", "bridge"];
 
-function networksOf(alias: string, service: ComposeValue, { networks }: Declarations): SandboxFields {
+function networksOf(alias: string, service: ComposeValue, { networks }: Declarations): ContainerFields {
   const given = service.get("networks");
   const mode = service.get("network_mode");
   // weft names the tasks, but others find the service by this name too.

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WeftClient } from "../../api/client/index.ts";
-import type { SandboxConsole, SandboxCreateInput } from "../../api/index.ts";
+import type { ContainerConsole, ContainerCreateInput } from "../../api/index.ts";
 import { type AttachedProcess, isWeftError, type TerminalSize, WeftError } from "../../core/index.ts";
 import type { CliContext, CliEnvironment } from "../context.ts";
 import { ExitError } from "../failures.ts";
@@ -25,12 +25,16 @@ export async function attach(context: CliContext, name: string, options: AttachO
     );
   const detachKeys = detachSequence(options.detachKeys);
   const { client } = context;
-  const { Id, State } = await client.sandbox(name);
+  const { Id, State } = await client.container(name);
   if (!State.Running) throw new ExitError(1, `cannot attach to a stopped sandbox: start ${name} first`);
   const signals = new SignalForwarder();
   try {
-    const sandboxConsole = await client.attachSandbox(Id);
-    await followCommand(context, sandboxConsole, signals, { input: options.input, detachKeys, start: false });
+    const containerConsole = await client.attachContainer(Id);
+    await followCommand(context, containerConsole, signals, {
+      input: options.input,
+      detachKeys,
+      start: false,
+    });
   } finally {
     signals.close();
   }
@@ -42,7 +46,7 @@ export async function attach(context: CliContext, name: string, options: AttachO
  */
 export async function runInForeground(
   context: CliContext,
-  request: SandboxCreateInput,
+  request: ContainerCreateInput,
   keys?: string,
 ): Promise<void> {
   if (!context.isRemote)
@@ -56,16 +60,16 @@ export async function runInForeground(
   const { client } = context;
   const signals = new SignalForwarder();
   try {
-    const { Id, Warnings } = await client.createSandbox(request);
+    const { Id, Warnings } = await client.createContainer(request);
     await context.printWarnings(Warnings);
     try {
-      const sandboxConsole = await client.attachSandbox(Id);
-      await followCommand(context, sandboxConsole, signals, { input, detachKeys, start: true });
+      const containerConsole = await client.attachContainer(Id);
+      await followCommand(context, containerConsole, signals, { input, detachKeys, start: true });
     } catch (error) {
       if (error instanceof ExitError && !signals.isCancelled) throw error;
       // The command did not start. As with --detach, no sandbox is left.
-      await client.removeSandbox(Id, { force: true }).catch(async (removal: unknown) => {
-        if (!isWeftError(removal, "SANDBOX_NOT_FOUND")) await context.printError(removal);
+      await client.removeContainer(Id, { force: true }).catch(async (removal: unknown) => {
+        if (!isWeftError(removal, "CONTAINER_NOT_FOUND")) await context.printError(removal);
       });
       throw error;
     }
@@ -74,9 +78,9 @@ export async function runInForeground(
   }
 }
 
-/** Throws NO_ROOT with `message` unless this process is root: only root may connect to containers. */
+/** Throws ROOT_REQUIRED with `message` unless this process is root: only root may connect to containers. */
 export function requireRoot({ isRoot }: CliEnvironment, message: string): void {
-  if (!isRoot()) throw new WeftError("NO_ROOT", message);
+  if (!isRoot()) throw new WeftError("ROOT_REQUIRED", message);
 }
 
 /** Throws ExitError with Docker's message if `-it` was given and standard input is not a terminal. */
@@ -96,15 +100,15 @@ interface CommandOptions {
 /** Follows a sandbox's command as followProcess() does: by its monitor's socket, or by a channel if that is on another host. */
 async function followCommand(
   context: CliContext,
-  sandboxConsole: SandboxConsole,
+  containerConsole: ContainerConsole,
   signals: SignalForwarder,
   { input, detachKeys, start }: CommandOptions,
 ): Promise<void> {
-  const { Id, Tty, OpenStdin } = sandboxConsole;
+  const { Id, Tty, OpenStdin } = containerConsole;
   const options = { input: input && OpenStdin, hasTerminal: Tty, detachKeys, isOwn: start };
   if (!context.isRemote)
-    return followProcess(context, await localCommand(context, sandboxConsole, start), signals, options);
-  const channel = await context.client.sandboxChannel(Id);
+    return followProcess(context, await localCommand(context, containerConsole, start), signals, options);
+  const channel = await context.client.containerStream(Id);
   try {
     await followProcess(context, (Size) => channel.attach({ Start: start, Size }), signals, options);
   } finally {
@@ -115,26 +119,26 @@ async function followCommand(
 /** Returns what connects to a command on this host. That connection outlives a restart of the daemon. */
 async function localCommand(
   context: CliContext,
-  sandboxConsole: SandboxConsole,
+  containerConsole: ContainerConsole,
   start: boolean,
 ): Promise<(size: TerminalSize) => AttachedProcess> {
   // Loaded only here, because it loads a native library that other commands do not need.
   const { CommandStreams, resizeTerminal } = await import("../../runtime/command-streams.ts");
-  const { Id, Tty, Socket, Control } = sandboxConsole;
+  const { Id, Tty, Socket, Control } = containerConsole;
   const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
   return (size) => {
     const streams = new CommandStreams(Socket);
     if (Tty) resize(size);
     const waiting = new AbortController();
     const waitingClient = new WeftClient({ ...context.clientOptions, signal: waiting.signal });
-    const exitStatus = exitStatusOf(waitingClient, sandboxConsole, start);
+    const exitStatus = exitStatusOf(waitingClient, containerConsole, start);
     exitStatus.catch(() => {}); // A user who detaches does not ask for it.
     return {
       input: streams.input,
       output: () => streams.output(),
       exitStatus: () => exitStatus,
       resize,
-      kill: (signal) => context.client.killSandbox(Id, { signal }),
+      kill: (signal) => context.client.killContainer(Id, { signal }),
       leave() {
         waiting.abort(); // An open request would keep this process alive.
         streams.leave();
@@ -152,14 +156,14 @@ const daemonReturnCheckMs = 100;
  */
 async function exitStatusOf(
   client: WeftClient,
-  { Id, ExitFile }: SandboxConsole,
+  { Id, ExitFile }: ContainerConsole,
   start: boolean,
 ): Promise<number | null> {
   for (let isFirst = start; ; isFirst = false) {
     try {
-      return (await client.waitSandbox(Id, { start: isFirst })).StatusCode;
+      return (await client.waitContainer(Id, { start: isFirst })).StatusCode;
     } catch (error) {
-      if (!isWeftError(error, "ANSWER_LOST") && !(isWeftError(error, "DAEMON_UNREACHABLE") && !isFirst))
+      if (!isWeftError(error, "RESPONSE_LOST") && !(isWeftError(error, "DAEMON_UNREACHABLE") && !isFirst))
         throw error;
     }
     const status = exitStatusIn(ExitFile);

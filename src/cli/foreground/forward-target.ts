@@ -18,7 +18,7 @@ export class ForwardTarget {
   #resets = 0;
   #peer = "";
   /** Set by the first channel. A sandbox must not get the connections of a service that has gone. */
-  #kind: "task" | "sandbox" | undefined;
+  #kind: "task" | "container" | undefined;
 
   constructor(context: Pick<CliContext, "clientOptions" | "print">, name: string) {
     this.#context = context;
@@ -75,34 +75,34 @@ export class ForwardTarget {
   async #openFirst(): Promise<Channel> {
     try {
       this.#kind = "task";
-      return await this.#client.taskChannel(this.#name);
+      return await this.#client.taskStream(this.#name);
     } catch (ofTask) {
       if (!isWeftError(ofTask) || !noSuchTask.includes(ofTask.code)) throw ofTask;
-      this.#kind = "sandbox";
-      return this.#openSandbox().catch((cause: unknown) => {
-        if (!isWeftError(cause, "SANDBOX_NOT_FOUND") || ofTask.code === "NOT_IN_CLUSTER") throw cause;
+      this.#kind = "container";
+      return this.#openContainer().catch((cause: unknown) => {
+        if (!isWeftError(cause, "CONTAINER_NOT_FOUND") || ofTask.code === "NOT_IN_CLUSTER") throw cause;
         const message =
           ofTask.code === "SERVICE_NOT_FOUND"
             ? `no such service, task or sandbox: ${this.#name}`
             : `no such sandbox: ${this.#name}; if it is a service or a task, ${ofTask.message}`;
-        throw new WeftError("SANDBOX_NOT_FOUND", message, { cause });
+        throw new WeftError("CONTAINER_NOT_FOUND", message, { cause });
       });
     }
   }
 
   /** A name such as `db` may be the beginning of any sandbox's id. */
-  async #openSandbox(): Promise<Channel> {
+  async #openContainer(): Promise<Channel> {
     if (/^[0-9a-f]+$/.test(this.#name)) {
-      const { Name } = await this.#client.sandbox(this.#name);
+      const { Name } = await this.#client.container(this.#name);
       if (Name !== this.#name && this.#name.length < leastIdDigits)
-        throw new WeftError("SANDBOX_NOT_FOUND", `no such sandbox: ${this.#name}`);
+        throw new WeftError("CONTAINER_NOT_FOUND", `no such sandbox: ${this.#name}`);
       this.#name = Name;
     }
-    return this.#client.sandboxChannel(this.#name);
+    return this.#client.containerStream(this.#name);
   }
 
   async #openAgain(): Promise<Channel> {
-    const open = this.#kind === "task" ? this.#client.taskChannel : this.#client.sandboxChannel;
+    const open = this.#kind === "task" ? this.#client.taskStream : this.#client.containerStream;
     const channel = await open(this.#name);
     if (channel.peer !== this.#peer) await this.#context.print(`Forwarding to ${channel.peer} now\n`);
     this.#peer = channel.peer;

@@ -1,11 +1,11 @@
-import type { SandboxCreateInput } from "../../api/index.ts";
+import type { ContainerCreateInput } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { daemonPath } from "../contexts/daemon-path.ts";
 import { UsageError } from "../failures.ts";
 import { csvFields, splitAtEquals } from "../weft-command.ts";
 
-type CommandFields = NonNullable<SandboxCreateInput["Command"]>;
+type CommandFields = NonNullable<ContainerCreateInput["Command"]>;
 /** A mount as a client sends it. */
 export type Mount = NonNullable<CommandFields["Mounts"]>[number];
 

@@ -1,4 +1,4 @@
-import type { EndpointConfig, SandboxCreateInput } from "../../api/index.ts";
+import type { ContainerCreateInput, EndpointConfig } from "../../api/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import {
@@ -81,7 +81,7 @@ export function parseNetwork(value: string, environment: CliEnvironment): Endpoi
 export function networkFields(
   networks: readonly EndpointConfig[],
   first: FieldsOf<typeof firstNetworkOptions>,
-): Pick<SandboxCreateInput, "NetworkMode" | "Networks"> {
+): Pick<ContainerCreateInput, "NetworkMode" | "Networks"> {
   const names = networks.map(({ Network }) => Network);
   if (names.includes("")) throw new UsageError("invalid --network: the name of the network is missing");
   const duplicate = names.find((name, at) => names.indexOf(name) !== at);

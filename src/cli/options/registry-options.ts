@@ -31,13 +31,13 @@ export async function registryAccess(
   const names = images.flatMap(namesOf);
   const registries = [...new Set(names.map(({ registry }) => registry))];
   const found = names.flatMap((name) => findLogin(name, context.environment.env) ?? []);
-  const Logins = [...new Map(found.map((login) => [login.Registry, login])).values()];
-  if (withRegistryAuth && Logins.length === 0 && registries.length > 0)
+  const AuthConfigs = [...new Map(found.map((login) => [login.Registry, login])).values()];
+  if (withRegistryAuth && AuthConfigs.length === 0 && registries.length > 0)
     await context.printWarnings([
       `you have no login at ${registries.join(" or ")} for --with-registry-auth, or only in a credential helper: run weft login`,
     ]);
   const Resolve = typeof resolveImage === "string" ? resolveImage : resolveImage ? "always" : "never";
-  return { Logins, ShareLogins: withRegistryAuth, Resolve };
+  return { AuthConfigs, WithRegistryAuth: withRegistryAuth, Resolve };
 }
 
 function namesOf(image: string | undefined): readonly ImageName[] {

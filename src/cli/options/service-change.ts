@@ -3,15 +3,15 @@ import type { ServicePort, ServiceSpec, ServiceSpecInput } from "../../api/index
 import { selectorPrefix } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
 import { givenFields, splitAtEquals } from "../weft-command.ts";
+import { commandOptions } from "./container-options.ts";
 import { healthFields } from "./health-options.ts";
 import type { Mount } from "./mounts.ts";
 import { networkFields } from "./network-attachment.ts";
-import { commandOptions } from "./sandbox-options.ts";
 import {
+  containerOptions,
   publishedPorts,
   restartOptions,
   type ServiceValues,
-  sandboxOptions,
   serviceOptions,
   updateOptions,
 } from "./service-options.ts";
@@ -49,7 +49,7 @@ export function changedSpec(
       Memory: given.ReservedMemory ?? former.Reservations?.Memory,
       NanoCpus: given.ReservedCpus ?? former.Reservations?.NanoCpus,
     },
-    Sandbox: { ...changedSandbox(former, given), Command: changedCommand(former, args, given) },
+    Container: { ...changedContainer(former, given), Command: changedCommand(former, args, given) },
     Health: healthFields(former.Health, given),
     Restart: { ...former.Restart, ...withoutPrefix("Restart", givenFields(restartOptions, given)) },
     Update: { ...former.Update, ...withoutPrefix("Update", givenFields(updateOptions, given)) },
@@ -127,30 +127,30 @@ function portsMeantBy(text: string, ports: readonly ServicePort[]): readonly Ser
   });
 }
 
-function changedSandbox(former: FormerSpec, given: ServiceValues) {
-  const { Sandbox } = former;
+function changedContainer(former: FormerSpec, given: ServiceValues) {
+  const { Container } = former;
   return {
-    ...Sandbox,
-    ...givenFields(sandboxOptions, given),
+    ...Container,
+    ...givenFields(containerOptions, given),
     ...changedNetworks(former, given),
-    Labels: mergedRecord("container label", Sandbox?.Labels, given.TaskLabels, given.RemovedTaskLabels),
-    Sysctls: mergedRecord("sysctl", Sandbox?.Sysctls, given.Sysctls, given.RemovedSysctls),
-    Dns: merged("DNS server", Sandbox?.Dns, given.Dns, given.RemovedDns),
-    DnsSearch: merged("search domain", Sandbox?.DnsSearch, given.DnsSearch, given.RemovedDnsSearch),
-    DnsOptions: merged("DNS option", Sandbox?.DnsOptions, given.DnsOptions, given.RemovedDnsOptions),
-    ExtraHosts: merged("host", Sandbox?.ExtraHosts, given.ExtraHosts, given.RemovedHosts, (line) => [
+    Labels: mergedRecord("container label", Container?.Labels, given.TaskLabels, given.RemovedTaskLabels),
+    Sysctls: mergedRecord("sysctl", Container?.Sysctls, given.Sysctls, given.RemovedSysctls),
+    Dns: merged("DNS server", Container?.Dns, given.Dns, given.RemovedDns),
+    DnsSearch: merged("search domain", Container?.DnsSearch, given.DnsSearch, given.RemovedDnsSearch),
+    DnsOptions: merged("DNS option", Container?.DnsOptions, given.DnsOptions, given.RemovedDnsOptions),
+    ExtraHosts: merged("host", Container?.ExtraHosts, given.ExtraHosts, given.RemovedHosts, (line) => [
       line,
       line.replace(/[:=].*/, ""),
     ]),
   };
 }
 
-function changedCommand({ Sandbox }: FormerSpec, args: readonly string[], given: ServiceValues) {
+function changedCommand({ Container }: FormerSpec, args: readonly string[], given: ServiceValues) {
   if (args.length > 0 && given.Args !== undefined)
     throw new UsageError("conflicting options: give the new command by --args or after the service's name");
   if (given.Image !== undefined && given.Rootfs !== undefined)
     throw new UsageError("conflicting options: a service has either --image or --rootfs");
-  const former = Sandbox?.Command;
+  const former = Container?.Command;
   const { EnvFile = [], Env = [], CapAdd = [], CapDrop = [], ...fields } = givenFields(commandOptions, given);
   const named = [...CapAdd, ...CapDrop].map(capabilityKey);
   const unnamed = (names: readonly string[] = []) =>
@@ -178,8 +178,8 @@ function capabilityKey(name: string): string {
   return name.toUpperCase().replace(/^CAP_/, "");
 }
 
-function changedNetworks({ Sandbox }: FormerSpec, given: ServiceValues) {
-  const former = Sandbox?.NetworkMode ? [{ Network: Sandbox.NetworkMode }] : Sandbox?.Networks;
+function changedNetworks({ Container }: FormerSpec, given: ServiceValues) {
+  const former = Container?.NetworkMode ? [{ Network: Container.NetworkMode }] : Container?.Networks;
   const networks = merged("network", former, given.Networks, given.RemovedNetworks, ({ Network }) => [
     Network,
   ]);

@@ -21,15 +21,15 @@ import {
   time,
   words,
 } from "../weft-command.ts";
-import { healthOptions } from "./health-options.ts";
-import { parseNetwork } from "./network-attachment.ts";
 import {
   commandOptions,
   lifecycleOptions,
   mountOption,
   nameOptions,
   networkOptions,
-} from "./sandbox-options.ts";
+} from "./container-options.ts";
+import { healthOptions } from "./health-options.ts";
+import { parseNetwork } from "./network-attachment.ts";
 import { shellWords } from "./shell-words.ts";
 
 // The tables below map the options of `weft service create` and `weft service update` to the fields of the API request.
@@ -83,7 +83,7 @@ const taskLabelOptions = { TaskLabels: words("--container-label <key=value>", "A
 
 const { StopSignal, LogConfig } = lifecycleOptions;
 /** The options for the field `Sandbox`. */
-export const sandboxOptions = {
+export const containerOptions = {
   Networks: listOf("--network <network>", "Connect to an overlay network (default: ingress)", parseNetwork),
   Sysctls: networkOptions.Sysctls,
   ...nameOptions,
@@ -102,7 +102,7 @@ const { Memory, NanoCpus, PidsLimit } = commandOptions;
 const taskCommandOptions = {
   ...commandOptions,
   // As with Docker, a service takes several words here, and `weft run` takes one.
-  Entrypoint: { flags: "--entrypoint <words>", help: "Replace the image's entrypoint", parse: commandWords },
+  Entrypoint: { flags: "--entrypoint <args>", help: "Replace the image's entrypoint", parse: commandWords },
   Memory: [Memory, renamed("--limit-memory", Memory)],
   NanoCpus: [NanoCpus, renamed("--limit-cpu", { ...NanoCpus, parse: cpusOrNone })],
   PidsLimit: [PidsLimit, renamed("--limit-pids", PidsLimit)],
@@ -137,7 +137,7 @@ const additionOptions = {
   TaskLabels: renamed("--container-label-add", taskLabelOptions.TaskLabels),
   Constraints: renamed("--constraint-add", serviceOptions.Constraints),
   Ports: renamed("--publish-add", serviceOptions.Ports),
-  Networks: renamed("--network-add", sandboxOptions.Networks),
+  Networks: renamed("--network-add", containerOptions.Networks),
   Mounts: renamed("--mount-add", mountOption),
   Secrets: renamed("--secret-add", serviceOptions.Secrets),
   Configs: renamed("--config-add", serviceOptions.Configs),
@@ -145,7 +145,7 @@ const additionOptions = {
   DnsSearch: renamed("--dns-search-add", nameOptions.DnsSearch),
   DnsOptions: hidden(list("--dns-option-add <option>", "Option for resolv.conf")),
   ExtraHosts: renamed("--host-add", nameOptions.ExtraHosts),
-  Sysctls: renamed("--sysctl-add", sandboxOptions.Sysctls),
+  Sysctls: renamed("--sysctl-add", containerOptions.Sysctls),
   Ulimits: renamed("--ulimit-add", commandOptions.Ulimits),
 };
 
@@ -161,7 +161,7 @@ const switchOffOptions = {
 /** The other options that only `weft service update` has. */
 const changeOptions = {
   Image: text("--image <image>", "New image"),
-  Args: { flags: "--args <words>", help: "New command, with the quotes of a shell", parse: commandWords },
+  Args: { flags: "--args <args>", help: "New command, with the quotes of a shell", parse: commandWords },
   Force: flag("--force", "Replace the tasks, even if nothing has changed"),
 };
 
@@ -205,7 +205,7 @@ export const updateOptions = {
 
 /** The values of the options that {@link addServiceOptions} adds. */
 export type ServiceValues = FieldsOf<typeof serviceOptions> &
-  FieldsOf<typeof sandboxOptions> &
+  FieldsOf<typeof containerOptions> &
   FieldsOf<typeof restartOptions> &
   FieldsOf<typeof updateOptions> &
   FieldsOf<typeof reservationOptions> &
@@ -219,7 +219,7 @@ export type ServiceValues = FieldsOf<typeof serviceOptions> &
 export function addServiceOptions(command: Command, environment: CliEnvironment): Command {
   command.helpOption("--help", "Print the help"); // -h is the host name
   addFieldOptions(command, environment, "Options:", { ...serviceOptions, ...reservationOptions });
-  addFieldOptions(command, environment, "Tasks:", { ...sandboxOptions, ...taskLabelOptions });
+  addFieldOptions(command, environment, "Tasks:", { ...containerOptions, ...taskLabelOptions });
   addFieldOptions(command, environment, "Process:", taskCommandOptions);
   addFieldOptions(command, environment, "Health:", healthOptions);
   addFieldOptions(command, environment, "Restarts:", restartOptions);

@@ -97,7 +97,7 @@ function peersFor(
   if (other.Network === name) return [selectorOf(other)];
   if (direction === "egress")
     return [
-      other.Kind === "outside" && other.Name !== other.Address
+      other.Kind === "external" && other.Name !== other.Address
         ? { dns: other.Name }
         : { cidr: other.Address },
     ];

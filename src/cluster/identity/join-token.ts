@@ -52,7 +52,7 @@ export function parseJoinToken(text: string): JoinToken {
 }
 
 /**
- * Returns the role that a node gets with a join token. `tokens` are those of the cluster. Throws JOIN_TOKEN_REFUSED if
+ * Returns the role that a node gets with a join token. `tokens` are those of the cluster. Throws JOIN_TOKEN_REJECTED if
  * it is none of them, and INVALID_JOIN_TOKEN.
  */
 export function roleOfToken(token: string, tokens: Readonly<Record<Role, string>>): Role {
@@ -62,7 +62,7 @@ export function roleOfToken(token: string, tokens: Readonly<Record<Role, string>
     if (timingSafeEqual(secret, Buffer.from(parseJoinToken(tokens[role]).secret))) return role;
   }
   throw new WeftError(
-    "JOIN_TOKEN_REFUSED",
+    "JOIN_TOKEN_REJECTED",
     "the cluster does not have this join token: it may have been replaced: ask a manager for the current one",
   );
 }

@@ -87,7 +87,7 @@ let lastCas: { readonly text: string; readonly keys: readonly KeyObject[] } = { 
 
 /**
  * Returns the node at the other end of a connection to a server with {@link serverTls}. `ca` has the cluster's CAs as they are now
- * (PEM). Throws CERTIFICATE_REFUSED unless one of them has signed the node's certificate, and it is still valid. A connection may
+ * (PEM). Throws CERTIFICATE_REJECTED unless one of them has signed the node's certificate, and it is still valid. A connection may
  * outlive both, so each request and each message of a stream has to call this function again.
  */
 export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock): Peer {
@@ -115,19 +115,19 @@ function verify(socket: TLSSocket, ca: string) {
 /** The error for a machine without a certificate. */
 function notANode(): WeftError {
   return new WeftError(
-    "CERTIFICATE_REFUSED",
+    "CERTIFICATE_REJECTED",
     "only nodes of the cluster may do this: join the cluster first",
   );
 }
 
 function refused(message: string): WeftError {
-  return new WeftError("CERTIFICATE_REFUSED", message);
+  return new WeftError("CERTIFICATE_REJECTED", message);
 }
 
 /**
  * Returns the CA's certificate (PEM) of a join token's cluster. A manager sends it, and the token has its digest. Do not
  * send the secret before a connection with {@link clientTls} and this certificate. Throws INVALID_JOIN_TOKEN,
- * MANAGER_UNREACHABLE, also if `signal` ends the attempt, and CERTIFICATE_REFUSED if the other end has another CA.
+ * MANAGER_UNREACHABLE, also if `signal` ends the attempt, and CERTIFICATE_REJECTED if the other end has another CA.
  */
 export async function fetchCa(
   token: string,
@@ -149,7 +149,7 @@ export async function fetchCa(
     socket.destroy();
   }
   throw new WeftError(
-    "CERTIFICATE_REFUSED",
+    "CERTIFICATE_REJECTED",
     `the machine at ${host}, port ${port}, is no manager of the join token's cluster: check the address and the token`,
   );
 }

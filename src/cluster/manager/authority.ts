@@ -57,7 +57,7 @@ export class Authority {
     return token;
   }
 
-  /** Returns the role that a join token gives. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REFUSED. */
+  /** Returns the role that a join token gives. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REJECTED. */
   roleOfToken(token: string): Role {
     if (parseJoinToken(token).isSingleUse) return findToken(this.#store, token, this.#clock.now()).role;
     return roleOfToken(token, this.#cluster.tokens);
@@ -79,7 +79,7 @@ export class Authority {
 
   /**
    * Returns a new certificate for a node, with the role that the node has now. `key` is the key that the node has proved, and is
-   * absent for this manager's own certificate. Throws INVALID_REQUEST, NODE_REMOVED, KEYS_CHANGING and the errors of recordKey().
+   * absent for this manager's own certificate. Throws INVALID_REQUEST, NODE_REMOVED, KEY_ROTATION_IN_PROGRESS and the errors of recordKey().
    */
   async renew(
     { id, key }: Pick<Peer, "id"> & Partial<Peer>,
@@ -91,12 +91,15 @@ export class Authority {
     await this.#store.transact((transaction) => {
       if (votersAmong([nodeOf(transaction, id)]).length > 0 && key !== undefined)
         throw new WeftError(
-          "CERTIFICATE_REFUSED",
+          "CERTIFICATE_REJECTED",
           "a manager signs its own certificate: it has to reach a majority of the managers first",
         );
       // The record must not name the former CA if another manager has just answered the same request with the new one.
       if (certified.issuer !== keyOf(clusterIn(transaction).cas.keys[0].certificate))
-        throw new WeftError("KEYS_CHANGING", "the CA has just been replaced: the node has to ask again");
+        throw new WeftError(
+          "KEY_ROTATION_IN_PROGRESS",
+          "the CA has just been replaced: the node has to ask again",
+        );
       recordKey(transaction, id, certified, key);
     });
     return { Certificate };

@@ -110,7 +110,7 @@ async function askPlugin(
     return undefined;
   } catch (cause) {
     // The protocol has no code for a full pool. Spare addresses do not help with a chosen one.
-    if (!isWeftError(cause, "DRIVER_ANSWER") || lack.chosen.length > 0) throw cause;
+    if (!isWeftError(cause, "INVALID_DRIVER_RESPONSE") || lack.chosen.length > 0) throw cause;
     return new WeftError(
       error.code,
       `plugin ${ipam.driver} gives no further address of ${lack.subnet}: ${cause.message}`,

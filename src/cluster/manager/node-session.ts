@@ -109,7 +109,7 @@ export class NodeSession {
     return this.#parts.manager;
   }
 
-  /** Admits a machine with a join token. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REFUSED and QUOTA_EXCEEDED. */
+  /** Admits a machine with a join token. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED and QUOTA_EXCEEDED. */
   admitJoiner({ token, bodyBytes }: RequestHead): Promise<void> {
     return this.#logged(async () => {
       this.manager.authority.roleOfToken(token);
@@ -124,7 +124,7 @@ export class NodeSession {
 
   /**
    * Admits a node, and lets it wait if it asks for too much. With `anyKey`, the node may have a former key, for a renewal. Throws
-   * CERTIFICATE_REFUSED, CERTIFICATE_REPLACED, NODE_REMOVED, NODE_CLONED and QUOTA_EXCEEDED.
+   * CERTIFICATE_REJECTED, CERTIFICATE_REPLACED, NODE_REMOVED, NODE_CLONED and QUOTA_EXCEEDED.
    */
   admitNode({ token, bodyBytes }: RequestHead, { tokens = 1, anyKey = false } = {}): Promise<void> {
     this.#token = token;
@@ -182,7 +182,7 @@ export class NodeSession {
     );
   }
 
-  /** A certificate of the CA that goes must not get one of the CA that comes. Throws CERTIFICATE_REFUSED then. */
+  /** A certificate of the CA that goes must not get one of the CA that comes. Throws CERTIFICATE_REJECTED then. */
   async certifyEtcd(signingRequest: string): Promise<Renewed> {
     const { manager } = this.#parts;
     const certified = await manager.authority.certifyEtcd(this.#node, signingRequest);
@@ -238,7 +238,7 @@ export class NodeSession {
     return this.#inTurn(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // its reader has gone
   }
 
-  /** Throws NOT_ASKED unless this manager waits for this node's connection with this ticket. */
+  /** Throws UNEXPECTED_CONNECTION unless this manager waits for this node's connection with this ticket. */
   dialBack(ticket: string): Upgrade {
     return { peer: "", take: this.manager.dialBacks.redeem(this.#node, ticket) };
   }

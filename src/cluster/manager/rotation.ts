@@ -57,7 +57,7 @@ export class Rotation {
 
   /**
    * Does the next step of a replacement of the keys, if all nodes that answer have followed the last one. Begins a new
-   * replacement when the keys are old, when a removed node knows them, or with `isAsked`. Throws KEYS_CHANGING if `isAsked` is set during a replacement.
+   * replacement when the keys are old, when a removed node knows them, or with `isAsked`. Throws KEY_ROTATION_IN_PROGRESS if `isAsked` is set during a replacement.
    */
   async turnKeys(isAlive: (node: Id) => boolean, isAsked = false): Promise<void> {
     const { keyring, lagging } = this.keys();
@@ -65,7 +65,10 @@ export class Rotation {
     const age = Math.abs(now - keyring.changed); // the clock may have been set back
     const settled = isSettled(keyring);
     if (isAsked && !settled)
-      throw new WeftError("KEYS_CHANGING", "the keys are being replaced now: see weft cluster keys ls");
+      throw new WeftError(
+        "KEY_ROTATION_IN_PROGRESS",
+        "the keys are being replaced now: see weft cluster keys ls",
+      );
     const { areKeysKnown, replacesKnownKeys } = clusterIn(this.#store);
     const patience = areKeysKnown || replacesKnownKeys ? urgentKeyPatience : keyPatience;
     const isDue = settled
@@ -125,7 +128,7 @@ export class Rotation {
 
   /**
    * Does the next step of a replacement of the CA, if all nodes have followed the last one, or begins one with `isAsked`. The
-   * join tokens change with the CA, and the cluster's keys after it. Throws KEYS_CHANGING if `isAsked` is set during a replacement.
+   * join tokens change with the CA, and the cluster's keys after it. Throws KEY_ROTATION_IN_PROGRESS if `isAsked` is set during a replacement.
    */
   async turnCa(isAsked = false): Promise<void> {
     const { id, cas } = clusterIn(this.#store);
@@ -135,7 +138,7 @@ export class Rotation {
         ?.map(({ node }) => node.hostname)
         .join(", ");
       throw new WeftError(
-        "KEYS_CHANGING",
+        "KEY_ROTATION_IN_PROGRESS",
         `the CA is being replaced already, and waits for ${names || "its next step"}: see weft doctor`,
       );
     }

@@ -22,7 +22,7 @@ export function tokenKey(reader: StoreReader, role: Role, token: string): string
   return createHmac("sha256", clusterIn(reader).tokens[role]).update(token).digest("hex");
 }
 
-/** Looks up an unexpired token. Throws JOIN_TOKEN_REFUSED. */
+/** Looks up an unexpired token. Throws JOIN_TOKEN_REJECTED. */
 export function findToken(reader: StoreReader, token: string, now: number) {
   for (const role of Role.options) {
     const key = tokenKey(reader, role, token);
@@ -30,7 +30,7 @@ export function findToken(reader: StoreReader, token: string, now: number) {
     if (record !== undefined && now < record.expires) return { key, role };
   }
   throw new WeftError(
-    "JOIN_TOKEN_REFUSED",
+    "JOIN_TOKEN_REJECTED",
     "the join token has already been used, has expired or was revoked: get a new one from a manager with `weft cluster join-token --single-use ROLE`",
   );
 }

@@ -37,7 +37,7 @@ function patienceFor(heartbeatTimeout: number): number {
 
 /**
  * Lets this node join the cluster of a join token. The node sends the token only to a machine that has proved to be a
- * manager of this cluster. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REFUSED, MANAGER_UNREACHABLE, CERTIFICATE_REFUSED and
+ * manager of this cluster. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED, MANAGER_UNREACHABLE, CERTIFICATE_REJECTED and
  * NOT_A_MANAGER.
  */
 export async function joinCluster(
@@ -152,13 +152,13 @@ async function answerOf<T>(
   }
 }
 
-/** Throws BAD_ANSWER. The error has no cause, because the cause would quote the answer, which may have secrets. */
+/** Throws INVALID_RESPONSE. The error has no cause, because the cause would quote the answer, which may have secrets. */
 function read<T>(text: string, schema: z.ZodType<T>): T {
   try {
     return schema.parse(parseForeignJson(text));
   } catch {
     throw new WeftError(
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       "this node cannot read the manager's answer: see whether both have the same version of weft",
     );
   }

@@ -30,7 +30,7 @@ const mostConnections = 64;
 export function isManagerAway(error: unknown): boolean {
   return (
     isWeftError(error) &&
-    ["MANAGER_UNREACHABLE", "ANSWER_LOST", "NO_QUORUM", "NOT_A_MANAGER"].includes(error.code)
+    ["MANAGER_UNREACHABLE", "RESPONSE_LOST", "NO_QUORUM", "NOT_A_MANAGER"].includes(error.code)
   );
 }
 
@@ -155,7 +155,7 @@ export class Managers implements ManagerCaller {
 
   /**
    * Turns to a manager at an address that a user has named, and keeps the address. Throws the manager's errors, MANAGER_UNREACHABLE,
-   * and CERTIFICATE_REFUSED for a manager of another cluster; then nothing has changed.
+   * and CERTIFICATE_REJECTED for a manager of another cluster; then nothing has changed.
    */
   async moveTo(manager: ManagerAddress): Promise<void> {
     const { records } = this.#init;
@@ -265,7 +265,7 @@ export class Managers implements ManagerCaller {
     const answer = request(this.#connect(host));
     const own = answer
       .catch((error: unknown) => {
-        if (isManagerAway(error) || isWeftError(error, "CERTIFICATE_REFUSED")) throw error;
+        if (isManagerAway(error) || isWeftError(error, "CERTIFICATE_REJECTED")) throw error;
       })
       .then(() => ({ at: host, answer }));
     if (next === undefined) return own;

@@ -170,7 +170,7 @@ export class NodeRecords {
 
   /**
    * Takes changes of the managers' records. If the store refuses them, {@link save} tries again. Returns whether the host may have to
-   * follow, which it need not for addresses and fleeting records. Throws BAD_ANSWER if a record does not fit its schema; then nothing has changed.
+   * follow, which it need not for addresses and fleeting records. Throws INVALID_RESPONSE if a record does not fit its schema; then nothing has changed.
    */
   take({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {
@@ -294,7 +294,7 @@ function checked<T>(read: () => T): T {
   } catch (cause) {
     const what = (isWeftError(cause) && cause.details.problem) || messageOf(cause);
     throw new WeftError(
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       `this node ${what}: see whether the manager has the same version of weft`,
       { cause },
     );

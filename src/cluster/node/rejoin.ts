@@ -69,7 +69,7 @@ export async function rejoin(
   try {
     if (lacksManager) await session.managers.moveTo(manager);
   } catch (error) {
-    if (isWeftError(error, "CERTIFICATE_REFUSED")) throw inCluster();
+    if (isWeftError(error, "CERTIFICATE_REJECTED")) throw inCluster();
     if (!hasNewPort || !isManagerAway(error)) throw error; // the former port may be why no manager answers
   }
   const save = () => records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, facts) });

@@ -101,7 +101,7 @@ export class DriverWork {
     );
     if (!answer.success)
       throw new WeftError(
-        "DRIVER_ANSWER",
+        "INVALID_DRIVER_RESPONSE",
         `driver ${this.#name} answered to allocateNetwork with options that are no texts, or too long`,
       );
     const options = { ...network.options, ...answer.data };

@@ -156,7 +156,7 @@ export class IpamWork {
         if (address === undefined) continue;
         if (!contains(wanted.range, address) || !isAssignable(wanted, address))
           throw new WeftError(
-            "DRIVER_ANSWER",
+            "INVALID_DRIVER_RESPONSE",
             `plugin ${this.#name} gave ${address}, which is no address for containers in ${wanted.range}`,
           );
         given++;
@@ -165,7 +165,10 @@ export class IpamWork {
       if (given === 0 || isUnanswered(error)) throw error;
     }
     if (given === 0 && count > 0)
-      throw new WeftError("DRIVER_ANSWER", `plugin ${this.#name} gives only addresses that are in use`);
+      throw new WeftError(
+        "INVALID_DRIVER_RESPONSE",
+        `plugin ${this.#name} gives only addresses that are in use`,
+      );
     // A transaction may need many addresses, and takes none before it has all.
     if (count > 0) this.#unneeded.keepLonger(network);
     await store.transact((transaction) => orderTable.delete(transaction, key));

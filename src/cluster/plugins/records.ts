@@ -35,7 +35,7 @@ export type Failure = z.infer<typeof Failure>;
 
 /** Returns an error as a record. A driver of the library can throw anything. */
 export function asFailure(error: unknown): Failure {
-  return { code: isWeftError(error) ? error.code : "DRIVER_ANSWER", message: messageOf(error) };
+  return { code: isWeftError(error) ? error.code : "INVALID_DRIVER_RESPONSE", message: messageOf(error) };
 }
 
 /** A network that waits for plugins. Its name, its VNI and its subnets are taken already. */

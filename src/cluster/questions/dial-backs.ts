@@ -57,12 +57,12 @@ export class DialBacks {
     return entry;
   }
 
-  /** Returns what takes a node's connection. A ticket counts once, and only for the node that got it. Throws NOT_ASKED. */
+  /** Returns what takes a node's connection. A ticket counts once, and only for the node that got it. Throws UNEXPECTED_CONNECTION. */
   redeem(node: Id, ticket: string): (connection: Duplex) => void {
     const entry = this.#entries.get(ticket);
     if (entry?.node !== node || entry.isRedeemed)
       throw new WeftError(
-        "NOT_ASKED",
+        "UNEXPECTED_CONNECTION",
         `the manager does not wait for this connection of node ${shortId(node)}`,
       );
     entry.isRedeemed = true;

@@ -23,7 +23,7 @@ export function streamQuestion<Body>(name: string, body: z.ZodType<Body>): Strea
 }
 
 /**
- * Returns a stream to another node. It closes when the node falls silent or is removed. Throws NODE_SILENT with the node's reason,
+ * Returns a stream to another node. It closes when the node falls silent or is removed. Throws NODE_UNREACHABLE with the node's reason,
  * QUOTA_EXCEEDED, and the reason of `signal`.
  */
 export async function openStream<Body>(
@@ -43,7 +43,7 @@ export async function openStream<Body>(
   dialBack.close();
   signal.throwIfAborted();
   const reason = answer?.failure ?? "it has not connected";
-  throw new WeftError("NODE_SILENT", `cannot reach node ${questions.hostnameOf(node)}: ${reason}`);
+  throw new WeftError("NODE_UNREACHABLE", `cannot reach node ${questions.hostnameOf(node)}: ${reason}`);
 }
 
 /** Lets this node open the streams that managers ask for. `accept` returns what serves a stream, or throws why there is none. */

@@ -166,7 +166,7 @@ async function refuseBeyondLimit(
 }
 
 /**
- * Returns the endpoint's addresses, completed by those that the driver chose. Throws DRIVER_ANSWER if the driver
+ * Returns the endpoint's addresses, completed by those that the driver chose. Throws INVALID_DRIVER_RESPONSE if the driver
  * changed a given address.
  */
 function merged(
@@ -176,7 +176,7 @@ function merged(
 ): Pick<EndpointRecord, "addresses" | "macAddress"> {
   const refuse = (what: string, given: unknown, answered: unknown) => {
     throw new WeftError(
-      "DRIVER_ANSWER",
+      "INVALID_DRIVER_RESPONSE",
       `driver ${driver.name} modified interface ${what}: ${String(given)} became ${String(answered)}`,
     );
   };

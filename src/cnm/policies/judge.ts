@@ -37,7 +37,7 @@ export type JudgedEnd = { readonly address: IpAddress } & (
   /** Without `node`, it is this host. */
   | { readonly kind: "host"; readonly node?: Id | undefined }
   /** `names` are those under which the client has looked the address up. */
-  | { readonly kind: "outside"; readonly names: readonly string[] }
+  | { readonly kind: "external"; readonly names: readonly string[] }
 );
 
 /** A connection's ends after NAT. `protocol` is the number in its IP header. */
@@ -109,7 +109,7 @@ export class Judge {
     const found = this.#endAt(attempt.client, at);
     // A packet under this host's address may have gone to another node, and have come back by the routing mesh.
     const isReturned = attempt.isForwarded === true && found.kind === "host" && found.node === undefined;
-    const client: JudgedEnd = isReturned ? { address: found.address, kind: "outside", names: [] } : found;
+    const client: JudgedEnd = isReturned ? { address: found.address, kind: "external", names: [] } : found;
     const server = this.#endAt(attempt.server, at, client);
     const direct = this.#judge(client, server, attempt);
     const behind =
@@ -136,7 +136,7 @@ export class Judge {
       ({ network, member }) =>
         closureOf(enforced(this.#policiesOf(network)), member, "egress")?.policies ?? [],
     );
-    const server = { address: parseAddress("0.0.0.0"), kind: "outside", names: [name] } as const;
+    const server = { address: parseAddress("0.0.0.0"), kind: "external", names: [name] } as const;
     return {
       client,
       server,
@@ -199,7 +199,7 @@ export class Judge {
       return { address, kind: "container", network: former.network, member: former.member, isPeer: true };
     const sandbox = client?.kind === "container" ? client.member.local?.sandbox.id : undefined;
     const names = (sandbox && this.#context.policyState.lookups.get(sandbox)?.names.get(address)) ?? [];
-    return this.#ends.get(address) ?? { address, kind: "outside", names };
+    return this.#ends.get(address) ?? { address, kind: "external", names };
   }
 
   /** Returns the container of this host whose published port a connection to the host is for. */
@@ -223,7 +223,7 @@ const open = { ruling: "open" } as const;
 /** Returns an end as the policies of the container `own` see it. */
 function asEnd(end: JudgedEnd, own: JudgedEnd & { readonly kind: "container" }): End {
   const { address } = end;
-  if (end.kind !== "container") return { address, names: end.kind === "outside" ? end.names : [] };
+  if (end.kind !== "container") return { address, names: end.kind === "external" ? end.names : [] };
   if (end.network.id !== own.network.id) return { address };
   return end === own || end.isPeer
     ? { address, container: end.member }

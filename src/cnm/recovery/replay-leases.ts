@@ -37,7 +37,7 @@ async function replayNetwork(
     const lease = await driver.requestPool(request);
     if (lease.poolId !== poolId)
       throw new WeftError(
-        "DRIVER_ANSWER",
+        "INVALID_DRIVER_RESPONSE",
         `IPAM driver ${driver.name} calls pool ${pool} ${lease.poolId} now, and called it ${poolId}`,
       );
     for (const { address, kind } of [...leasesOf(store, driver.name, poolId)]) {

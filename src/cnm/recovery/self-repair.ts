@@ -39,7 +39,7 @@ const pluginFailures: ReadonlySet<ErrorCode> = new Set([
   "PLUGIN_UNREACHABLE",
   "DRIVER_NOT_FOUND",
   "INVALID_CONFIG",
-  "DRIVER_ANSWER",
+  "INVALID_DRIVER_RESPONSE",
   "TEARDOWN",
 ]);
 

@@ -156,10 +156,10 @@ export class HostCluster implements ClusterOperations {
       Managers: nodes.filter(({ role }) => role === "manager").length,
       Quorum: {
         Reached: leadership !== "no quorum" && voters - silent.length >= needed,
-        Needed: needed,
-        MayLose: Math.max(0, voters - silent.length - needed),
-        Silent: [...silent],
-        Leads: leadership === "leader",
+        Required: needed,
+        FaultTolerance: Math.max(0, voters - silent.length - needed),
+        Unreachable: [...silent],
+        Leader: leadership === "leader",
         Advice: quorumFinding(quorum).Advice,
       },
     };
@@ -353,7 +353,7 @@ export class HostCluster implements ClusterOperations {
       PublicKey: node.wireguard.key,
       Endpoint: formatSocketAddress(address, port),
       Relay: this.#node.wireguard.relays.includes(node.number),
-      Way: status === undefined ? "" : wayText(status),
+      Path: status === undefined ? "" : wayText(status),
     };
   }
 }

@@ -3,6 +3,10 @@ import { mkdtemp, rm } from "node:fs/promises";
 import os from "node:os";
 import { join } from "node:path";
 import type {
+  Container,
+  ContainerConsole,
+  ContainerProcess,
+  ContainerSummary,
   DriftItem,
   Engine,
   Filters,
@@ -13,10 +17,6 @@ import type {
   Plan,
   PlanRequest,
   RepairReport,
-  Sandbox,
-  SandboxConsole,
-  SandboxProcess,
-  SandboxSummary,
   Version,
   WaitResult,
 } from "../../api/index.ts";
@@ -35,9 +35,9 @@ import type { ContainerManager, ContainerRegistry, HealthWatch } from "../../con
 import {
   type ContainerDetails,
   type ContainerRecord,
+  containerView,
   processView,
   requireProcess,
-  sandboxView,
   statusOf,
   summaryView,
 } from "../../containers/index.ts";
@@ -112,8 +112,8 @@ export class Host implements HostOperations {
       RootDir: folders.root,
       RunDir: folders.run,
       Networks: controller.networks().length,
-      Sandboxes: registry.size,
-      SandboxesRunning: running,
+      Containers: registry.size,
+      ContainersRunning: running,
       StartedAt: timeText(this.#startedAt),
       MemoryBytes: process.memoryUsage.rss(),
       StoreRevision: controller.revision,
@@ -124,7 +124,7 @@ export class Host implements HostOperations {
     };
   }
 
-  sandboxes(filters: Filters, { all }: { readonly all: boolean }): readonly SandboxSummary[] {
+  containers(filters: Filters, { all }: { readonly all: boolean }): readonly ContainerSummary[] {
     const { registry, clock } = this.#init;
     const passes = filterBy(filters, this.#filterKeys);
     const wanted = all || Object.keys(filters).some((key) => /^(status|exited)!?$/.test(key));
@@ -135,12 +135,12 @@ export class Host implements HostOperations {
       .map((record) => summaryView(this.#details(record), now));
   }
 
-  async sandbox(reference: string): Promise<Sandbox> {
+  async container(reference: string): Promise<Container> {
     const record = this.#init.registry.find(reference);
-    return sandboxView(this.#details(record), this.#init.launcher.logPath(record.id));
+    return containerView(this.#details(record), this.#init.launcher.logPath(record.id));
   }
 
-  async waitSandbox(
+  async waitContainer(
     reference: string,
     { start, signal }: { readonly start: boolean; readonly signal: AbortSignal },
   ): Promise<WaitResult> {
@@ -168,11 +168,11 @@ export class Host implements HostOperations {
         config.Command === undefined
           ? "it has no command; for a container of Docker or Podman, use their logs, or weft service logs"
           : "its command has not run";
-      throw new WeftError("NO_OUTPUT", `sandbox ${name} has no output: ${reason}`);
+      throw new WeftError("NO_LOGS", `sandbox ${name} has no output: ${reason}`);
     }
   }
 
-  async attachSandbox(reference: string): Promise<SandboxConsole> {
+  async attachContainer(reference: string): Promise<ContainerConsole> {
     const { manager, launcher } = this.#init;
     const { id, config } = await manager.attach(reference);
     const folder = launcher.folderOf(id);
@@ -186,7 +186,7 @@ export class Host implements HostOperations {
     };
   }
 
-  async sandboxProcesses(reference: string): Promise<readonly SandboxProcess[]> {
+  async containerProcesses(reference: string): Promise<readonly ContainerProcess[]> {
     const { registry, launcher } = this.#init;
     const record = registry.find(reference);
     requireProcess(record);
@@ -204,7 +204,7 @@ export class Host implements HostOperations {
     const left = new Set((await controller.drift()).map(({ identity }) => identity));
     return {
       Repaired: before.map(({ identity }) => identity).filter((one) => !left.has(one)),
-      Unrepaired: failures.map(({ what, error }) => ({ What: what, Error: messageOf(error) })),
+      Unrepaired: failures.map(({ what, error }) => ({ Resource: what, Error: messageOf(error) })),
     };
   }
 
@@ -339,7 +339,7 @@ function driftView(drift: HostDrift): DriftItem {
     Object: drift.identity,
     UsedBy: [...drift.usedBy],
     ...(drift.endpoints?.length ? { EndpointIDs: [...drift.endpoints] } : {}),
-    ...("wanted" in drift ? { Wanted: drift.wanted } : {}),
+    ...("wanted" in drift ? { Expected: drift.wanted } : {}),
     ...("found" in drift ? { Found: drift.found } : {}),
   };
 }

@@ -34,12 +34,12 @@ const ownEntries =
 /** ext4's folder for recovered files, in the top folder of a disk. */
 const diskFolder = "lost+found";
 
-/** Refuses folders with other files, because a purge removes the folders. Throws FOLDER_NOT_OWN. */
+/** Refuses folders with other files, because a purge removes the folders. Throws DIRECTORY_NOT_OWNED. */
 export function refuseOtherFiles({ root, run }: Folders): void {
   for (const folder of [root, run]) {
     const other = foreignEntry(folder);
     if (other === undefined) continue;
-    throw new WeftError("FOLDER_NOT_OWN", `${folder} is not a directory of weft: it contains ${other}`);
+    throw new WeftError("DIRECTORY_NOT_OWNED", `${folder} is not a directory of weft: it contains ${other}`);
   }
 }
 

@@ -31,7 +31,7 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
     const runner = new PlannedRunner();
     const { clock, random, config } = init;
     const { controller } = twin;
-    const registry = new ContainerRegistry(controller.own("sandboxes"));
+    const registry = new ContainerRegistry(controller.own("containers"));
     const manager = new ContainerManager({
       controller,
       registry,
@@ -63,13 +63,13 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
     });
     const before = { kernel: twin.steps().length, commands: runner.steps.length };
     const service = { host, networks, containers: manager };
-    const { Status, Answer } = await hostApplication.dispatch(service, request);
+    const { Status, Response } = await hostApplication.dispatch(service, request);
     await controller.idle();
     await manager.close();
     const kernel = twin.steps().slice(before.kernel);
     return {
       Status,
-      Answer,
+      Response,
       Steps: [
         ...runner.steps.slice(before.commands).filter(({ Step }) => Step === "signal"),
         ...kernel.map(({ step, identity, object }) => ({ Step: step, Object: identity, Value: object })),

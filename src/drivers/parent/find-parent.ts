@@ -30,7 +30,7 @@ export function findParent(request: ParentRequest, facts: ParentFacts): ParentAn
   const shared = facts
     .users()
     .map((user) => user.parent)
-    .find((one): one is MadeParent => one.link === parent && one.origin === "made");
+    .find((one): one is MadeParent => one.link === parent && one.origin === "created");
   if (shared !== undefined) {
     refuseParentInUse(parent, request, facts);
     refuseUnusableReplacement(shared, request, facts);
@@ -129,7 +129,7 @@ function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts:
   const own = { parent: below.name, id: vlan.id };
   refuseSameVlan(name, own, facts);
   refuseMissing("802.1Q", `VLAN sub-interface ${name}`, facts);
-  return { origin: "made", link: name, mtu: below.mtu, vlan: own, ipv6Available: facts.ipv6Available() };
+  return { origin: "created", link: name, mtu: below.mtu, vlan: own, ipv6Available: facts.ipv6Available() };
 }
 
 /** Throws PARENT_IN_USE if the VLAN exists under another name, or will: a link can have each VLAN only once. */
@@ -138,7 +138,7 @@ function refuseSameVlan(name: string, { parent, id }: VlanName, facts: ParentFac
     .linksOn(parent)
     .flatMap((link) => (link.vlan?.id === id && link.vlan.protocol === "802.1Q" ? [link.name] : []));
   const wanted = facts.users().flatMap(({ parent: { link, ...one } }) => {
-    const isSame = one.origin === "made" && one.vlan.parent === parent && one.vlan.id === id;
+    const isSame = one.origin === "created" && one.vlan.parent === parent && one.vlan.id === id;
     return isSame ? [link] : [];
   });
   const other = [...there, ...wanted].find((link) => link !== name);

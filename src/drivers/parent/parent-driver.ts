@@ -144,7 +144,7 @@ export abstract class ParentDriver extends NativeDriver {
     if (this.#facts.link(link) === undefined) {
       throw new WeftError("PARENT_MISSING", `parent interface ${link} of network ${network.name} is gone`);
     }
-    if (parent.origin === "made")
+    if (parent.origin === "created")
       refuseUnusableReplacement(parent, this.#parentRequest(network), this.#facts);
     const { interfacePrefix } = this.#options(network);
     const { use, onWire } = this.endpointKind(network);

@@ -20,7 +20,7 @@ export type ParentUse = "macvlan" | "macvlan passthru" | "ipvlan" | "bridge port
 
 /** A VLAN sub-interface that weft creates for the first network on it and deletes after the last one. */
 const MadeParent = recordOf({
-  origin: z.literal("made"),
+  origin: z.literal("created"),
   link: z.string(),
   /** The MTU of the link below, which the sub-interface gets too. */
   mtu: z.number(),

@@ -20,7 +20,7 @@ function parentObjects(parent: ParentAnswer): readonly KernelObject[] {
       return [adoptedLink(parent.link)];
     case "dummy":
       return [{ ...ownLink(parent), spec: { type: "dummy" } }, ...upWithoutIpv6(parent)];
-    case "made": {
+    case "created": {
       const { parent: below, id } = parent.vlan;
       const alias = `weft VLAN ${id} of ${below}`;
       const spec = { type: "vlan", parent: below, id, protocol: "802.1Q" } as const;

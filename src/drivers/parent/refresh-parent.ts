@@ -20,7 +20,7 @@ export function refreshParent(parent: ParentAnswer, request: Request, facts: Lin
   switch (parent.origin) {
     case "dummy":
       return parent;
-    case "made": {
+    case "created": {
       const now = withLinkBelow(parent, facts.link(parent.vlan.parent));
       const replacement = usableReplacement(now, request, facts);
       if (replacement !== undefined) return adoptedParent(replacement);

@@ -183,7 +183,7 @@ export class RemoteDriver extends ImperativeDriver {
   /** Only the plugin can have caused it: weft does in the sandbox what the plugin answered to Join. */
   explainRefusal(_network: DriverNetwork, endpoint: DriverEndpoint, refusal: KernelError): WeftError {
     return new WeftError(
-      "DRIVER_ANSWER",
+      "INVALID_DRIVER_RESPONSE",
       `cannot connect ${endpoint.name} as plugin ${this.name} answered to NetworkDriver.Join: ${refusal.message}`,
       { cause: refusal },
     );

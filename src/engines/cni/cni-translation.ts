@@ -1,4 +1,4 @@
-import type { EndpointConfig, SandboxEndpoint } from "../../api/index.ts";
+import type { ContainerEndpoint, EndpointConfig } from "../../api/index.ts";
 import { resolverAddress } from "../../core/index.ts";
 import { addressesOf, type ContainerConfig, chosenAddresses, publishedPort } from "../attach-client.ts";
 import type { CniAttachment, CniResult, NetworkConfig, PortMapping } from "./cni-protocol.ts";
@@ -60,7 +60,7 @@ export function endpointRequest(
 export function resultOf(
   { cniVersion, prevResult = {}, runtimeConfig }: NetworkConfig,
   { ifname, netns }: CniAttachment,
-  endpoint: SandboxEndpoint,
+  endpoint: ContainerEndpoint,
 ): CniResult {
   const { interfaces = [], ips = [] } = prevResult;
   const { searches: search, options } = runtimeConfig?.dns ?? {};

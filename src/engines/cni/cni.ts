@@ -43,7 +43,7 @@ async function perform(
       return add(config, readAttachment(env), client);
     case "DEL": {
       const { container, ifname } = readAttachment(env);
-      await client.detachContainer({ Container: container, Interface: ifname });
+      await client.removeAttachment({ Container: container, Interface: ifname });
       return undefined;
     }
     case "CHECK":
@@ -63,7 +63,7 @@ async function perform(
 async function add(config: NetworkConfig, attachment: CniAttachment, client: WeftClient): Promise<CniResult> {
   if (attachment.netns === "") throw new CniError(cniCodes.invalidEnvironment, "CNI_NETNS is not set");
   const container = containerConfig(config, attachment);
-  const endpoint = await client.attachContainer(
+  const endpoint = await client.createAttachment(
     attachRequest(attachment, container, endpointRequest(config, attachment)),
   );
   return resultOf(config, attachment, endpoint);
@@ -75,16 +75,16 @@ async function check(
   { container, ifname }: CniAttachment,
   client: WeftClient,
 ): Promise<undefined> {
-  const [found] = await client.sandboxes({
+  const [found] = await client.containers({
     all: true,
     filters: { label: [`${containerLabel}=${container}`] },
   });
   if (found === undefined)
     throw new CniError(cniCodes.unknownContainer, `container ${container} is on no weft network`);
-  const sandbox = await client.sandbox(found.Id);
-  const endpoint = Object.values(sandbox.Networks).find(({ Interface }) => Interface === ifname);
+  const { Name, Networks } = await client.container(found.Id);
+  const endpoint = Object.values(Networks).find(({ Interface }) => Interface === ifname);
   if (endpoint === undefined)
-    throw new CniError(cniCodes.refused, `container ${sandbox.Name} has no interface ${ifname}`);
+    throw new CniError(cniCodes.refused, `container ${Name} has no interface ${ifname}`);
   const expected = prevResult?.ips?.map(({ address }) => address) ?? [];
   for (const { address } of addressesOf(endpoint))
     if (!expected.includes(address))
@@ -107,14 +107,14 @@ async function check(
 async function collectGarbage(config: NetworkConfig, client: WeftClient): Promise<undefined> {
   const valid = config["cni.dev/valid-attachments"] ?? [];
   const filters = { label: [containerLabel], network: [config.name] };
-  for (const { Id } of await client.sandboxes({ all: true, filters })) {
-    const sandbox = await client.sandbox(Id);
-    const ifname = sandbox.Networks[config.name]?.Interface ?? "";
-    const container = sandbox.Labels[containerLabel] ?? "";
+  for (const { Id } of await client.containers({ all: true, filters })) {
+    const { Networks, Labels, Config } = await client.container(Id);
+    const ifname = Networks[config.name]?.Interface ?? "";
+    const container = Labels[containerLabel] ?? "";
     const isValid = valid.some((one) => one.containerID === container && one.ifname === ifname);
     // A container of Docker has no interface while it waits for its namespace.
-    if (!isValid && ifname !== "" && !existsSync(sandbox.Config.Netns))
-      await client.detachContainer({ Container: container, Interface: ifname });
+    if (!isValid && ifname !== "" && !existsSync(Config.Netns))
+      await client.removeAttachment({ Container: container, Interface: ifname });
   }
 }
 

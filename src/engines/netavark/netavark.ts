@@ -1,6 +1,6 @@
 import { text } from "node:stream/consumers";
 import { isWeftError, type WeftClient } from "../../api/client/index.ts";
-import type { SandboxEndpoint } from "../../api/index.ts";
+import type { ContainerEndpoint } from "../../api/index.ts";
 import { messageOf, resolverAddress, WeftError } from "../../core/index.ts";
 import { addressesOf, attachRequest, chosenAddresses, publishedPort } from "../attach-client.ts";
 import type { PluginProcess } from "../plugin-process.ts";
@@ -74,7 +74,7 @@ async function perform(
       return setup(message as Setup, netns, client);
     case "teardown": {
       const { container_id, network_options } = message as Setup;
-      await client.detachContainer({ Container: container_id, Interface: network_options.interface_name });
+      await client.removeAttachment({ Container: container_id, Interface: network_options.interface_name });
       return undefined;
     }
     default:
@@ -149,7 +149,7 @@ async function setup(message: Setup, netns: string, client: WeftClient): Promise
       ...chosenAddresses(static_ips ?? [], static_mac ?? undefined),
     },
   );
-  const endpoint = await client.attachContainer(request);
+  const endpoint = await client.createAttachment(request);
   return {
     dns_server_ips: [resolverAddress],
     dns_search_domains: [],
@@ -157,7 +157,7 @@ async function setup(message: Setup, netns: string, client: WeftClient): Promise
   };
 }
 
-function interfaceOf(endpoint: SandboxEndpoint): object {
+function interfaceOf(endpoint: ContainerEndpoint): object {
   return {
     mac_address: endpoint.MacAddress,
     subnets: addressesOf(endpoint).map(({ address, gateway }) => ({ ipnet: address, gateway })),

@@ -123,7 +123,7 @@ function serviceView({ id, spec, version, update }: ServiceRecord): View {
     settings: {
       version: String(version),
       replicas: String(spec.Replicas),
-      image: spec.Sandbox.Command.Image ?? "",
+      image: spec.Container.Command.Image ?? "",
     },
   };
 }
@@ -179,7 +179,7 @@ function followLosses(store: Store, tell: (action: string, loss: Loss) => void):
   return troubleTable.watch(store, () => {
     const now = read();
     for (const [key, loss] of now) if (!known.has(key)) tell("probes-lost", loss);
-    for (const [key, loss] of known) if (!now.has(key)) tell("probes-pass", loss);
+    for (const [key, loss] of known) if (!now.has(key)) tell("probes-recovered", loss);
     known = now;
   });
 }

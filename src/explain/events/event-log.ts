@@ -16,22 +16,18 @@ import {
 /** The number of events that are kept, so that clients can continue after a break. */
 const maxEvents = 10_000;
 
-const isAboutSandbox = ({ Type, Actor }: Event, value: string) =>
-  Type === "sandbox" ? isActor(Actor, value) : Actor.Attributes.sandbox === value;
-
-/** Docker calls a sandbox a container. */
 const filterKeys: FilterKeys<Event> = {
   type: {
     read: (value) => {
-      const wanted = parseWord("type", value === "container" ? "sandbox" : value, Event.shape.Type.options);
+      const wanted = parseWord("type", value, Event.shape.Type.options);
       return ({ Type }) => Type === wanted;
     },
   },
   event: ({ Action }, value) => Action === value,
   network: ({ Type, Actor }, value) =>
     Type === "network" ? isActor(Actor, value) : Actor.Attributes.network === value,
-  sandbox: isAboutSandbox,
-  container: isAboutSandbox,
+  container: ({ Type, Actor }, value) =>
+    Type === "container" ? isActor(Actor, value) : Actor.Attributes.container === value,
   node: ({ Type, Actor }, value) =>
     Type === "node" ? isActor(Actor, value) : Actor.Attributes.node === value,
   service: ({ Type, Actor }, value) =>

@@ -23,7 +23,7 @@ export function clusterMetrics(
       expiry,
     ),
     gauge("cluster_connected", "1 while this node follows a manager's records.", Number(node.isFollowing)),
-    ...Object.entries({ alive, silent: records.nodes.length - alive }).map(([state, count]) =>
+    ...Object.entries({ alive, unreachable: records.nodes.length - alive }).map(([state, count]) =>
       gauge("gossip_members", "Number of nodes, by whether gossip hears them.", count, { state }),
     ),
     ...gossipCounters(node),

@@ -25,9 +25,14 @@ export async function hostMetrics({
   return [
     gauge("networks", "Number of networks.", controller.networks().length),
     ...["created", "running", "restarting", "exited"].map((status) =>
-      gauge("sandboxes", "Number of sandboxes, by status.", statuses.filter((one) => one === status).length, {
-        status,
-      }),
+      gauge(
+        "containers",
+        "Number of sandboxes, by status.",
+        statuses.filter((one) => one === status).length,
+        {
+          status,
+        },
+      ),
     ),
     // Without a sample, a sum over the jobs would have no value while all is well.
     gauge("jobs_failing", jobsHelp, 0, { component: "", name: "" }),
@@ -65,21 +70,28 @@ async function controllerMetrics(controller: Controller): Promise<readonly Metri
       "Number of objects that self-repairs have restored.",
       repairs.repairedObjects,
     ),
-    ...Object.entries(operations).flatMap(([verb, { count, failures, totalMs }]) => [
-      counter("model_operations_total", "Number of controller operations, by type.", count, { verb }),
-      counter("model_failures_total", "Number of controller operations that failed, by type.", failures, {
-        verb,
+    ...Object.entries(operations).flatMap(([operation, { count, failures, totalMs }]) => [
+      counter("controller_operations_total", "Number of controller operations, by type.", count, {
+        operation,
       }),
       counter(
-        "model_seconds_total",
+        "controller_failures_total",
+        "Number of controller operations that failed, by type.",
+        failures,
+        {
+          operation,
+        },
+      ),
+      counter(
+        "controller_seconds_total",
         "Total duration of controller operations in seconds, by type.",
         totalMs / 1000,
-        { verb },
+        { operation },
       ),
     ]),
-    gauge("model_running", "Number of running controller operations.", running),
+    gauge("controller_operations_in_flight", "Number of running controller operations.", running),
     gauge(
-      "model_background",
+      "controller_background_tasks",
       "Number of tasks that continue in the background after the answer, such as deletions.",
       background,
     ),
@@ -90,12 +102,8 @@ async function controllerMetrics(controller: Controller): Promise<readonly Metri
       kernel.batches.totalMs / 1000,
     ),
     counter("kernel_changes_total", "Number of kernel changes.", kernel.changes),
-    counter("kernel_refused_total", "Number of kernel changes that the kernel refused.", kernel.refused),
-    counter(
-      "kernel_readings_total",
-      "Number of times that the kernel's state was read.",
-      kernel.readings.count,
-    ),
+    counter("kernel_rejected_total", "Number of kernel changes that the kernel refused.", kernel.refused),
+    counter("kernel_reads_total", "Number of times that the kernel's state was read.", kernel.readings.count),
     counter(
       "kernel_effects_total",
       "Number of announcements and deletions of conntrack entries.",

@@ -70,7 +70,7 @@ export async function pingNodes({
             : { Code: "not-probed", Message: `${From} was not asked: ${failure}` };
         const Problems = item?.isUp && !isAway ? item.lost : [silence];
         return [
-          compact({ From, To, RoundTripMs: item?.roundTripMs, MTU: item?.mtu, Way: item?.way, Problems }),
+          compact({ From, To, RoundTripMs: item?.roundTripMs, MTU: item?.mtu, Path: item?.way, Problems }),
         ];
       }),
   );

@@ -1,5 +1,5 @@
 import { readFileSync, statSync } from "node:fs";
-import type { SandboxStats } from "../../api/index.ts";
+import type { ContainerStats } from "../../api/index.ts";
 import type { Controller, Sandbox } from "../../cnm/index.ts";
 import { type ContainerRegistry, containerProcesses } from "../../containers/index.ts";
 import { type Clock, compact, inSlices, timeText } from "../../core/index.ts";
@@ -9,7 +9,7 @@ import { inNetnsAt } from "../../kernel/index.ts";
 const containersPerSlice = 50;
 
 /** What a container has received and sent on all its interfaces but `lo`. */
-export type Traffic = Pick<SandboxStats, "RxBytes" | "RxPackets" | "TxBytes" | "TxPackets">;
+export type Traffic = Pick<ContainerStats, "RxBytes" | "RxPackets" | "TxBytes" | "TxPackets">;
 
 /** Returns the traffic of each container that has a network namespace of its own, by its name. */
 export async function trafficOfContainers(controller: Controller): Promise<ReadonlyMap<string, Traffic>> {
@@ -31,13 +31,13 @@ export async function containerStats({
   readonly controller: Controller;
   readonly registry: Pick<ContainerRegistry, "get">;
   readonly clock: Clock;
-}): Promise<readonly SandboxStats[]> {
+}): Promise<readonly ContainerStats[]> {
   const traffic = await trafficOfContainers(controller);
   const processes = containerProcesses();
   const pidOf = (sandbox: Sandbox) =>
     registry.get(sandbox.id)?.process?.identity.pid ??
     (sandbox.info().hostNetns ? undefined : processes.get(statSync(sandbox.key).ino));
-  const stats: SandboxStats[] = [];
+  const stats: ContainerStats[] = [];
   for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
     for (const sandbox of slice) {
       const usage = unlessGone(() => usageOf(pidOf(sandbox)));
@@ -62,7 +62,7 @@ function trafficIn(netns: string): Traffic {
 }
 
 /** Reads the cgroup of a process, in version 1 or 2 (cgroups(7)). As Docker does, it leaves out the files that the kernel can drop. */
-function usageOf(pid: number | undefined): Pick<SandboxStats, "CpuSeconds" | "MemoryBytes" | "Pids"> {
+function usageOf(pid: number | undefined): Pick<ContainerStats, "CpuSeconds" | "MemoryBytes" | "Pids"> {
   const groups =
     pid === undefined
       ? []

@@ -17,7 +17,7 @@ export const silenceMs = 5000;
 
 /**
  * Finds what a user has named as the start of a trace: a container of this host, a task, a node, or a container of another node.
- * Throws SANDBOX_NOT_FOUND and AMBIGUOUS_ID.
+ * Throws CONTAINER_NOT_FOUND and AMBIGUOUS_ID.
  */
 export async function findSource({ node, controller }: TraceParts, reference: string): Promise<Source> {
   const { questions, records } = node;
@@ -44,7 +44,7 @@ export async function findSource({ node, controller }: TraceParts, reference: st
     const template = node.isManager
       ? templateTable.get(node.manager.store, task.spec.template)
       : records.get(templateTable, task.spec.template);
-    return { node: task.node, container: template?.sandbox.NetworkMode === "host" ? undefined : task.name };
+    return { node: task.node, container: template?.container.NetworkMode === "host" ? undefined : task.name };
   }
 
   const host = [questions.own, ...records.nodes.map(({ id }) => id)].find(
@@ -64,7 +64,7 @@ export async function findSource({ node, controller }: TraceParts, reference: st
   const [silent] = node.isManager ? unasked.filter((one) => isWanted(one.node)) : [];
   if (silent !== undefined && !controller.sandboxes().some(({ id }) => id.startsWith(reference)))
     throw new WeftError(
-      "NODE_SILENT",
+      "NODE_UNREACHABLE",
       `no node that answers has a container ${name}, and ${silent.hostname} was not asked: ${silent.failure}`,
     );
   return {
@@ -85,7 +85,10 @@ function byId(controller: Controller, reference: string, advice: string): string
   } catch (error) {
     if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
   }
-  throw new WeftError("SANDBOX_NOT_FOUND", `no container, service or node is called ${reference}: ${advice}`);
+  throw new WeftError(
+    "CONTAINER_NOT_FOUND",
+    `no container, service or node is called ${reference}: ${advice}`,
+  );
 }
 
 /** Returns a service or a container with a name that the source has not found. */

@@ -26,7 +26,7 @@ export interface Traced {
 
 /**
  * Sends real probes from a container or a node, and says how far they get and why. Throws the errors of {@link findSource},
- * INVALID_REQUEST, and NODE_SILENT if the source's node does not take part.
+ * INVALID_REQUEST, and NODE_UNREACHABLE if the source's node does not take part.
  */
 export async function traceConnection(parts: TraceParts, request: TraceRequest): Promise<Traced> {
   if (/^(0\.0\.0\.0|[0:]*::[0:]*)$/.test(request.To))
@@ -41,7 +41,7 @@ export async function traceConnection(parts: TraceParts, request: TraceRequest):
     const { trace, evidence } = await traceAllPackets(parts, source, { ...request, IPv6: true });
     const hint = `IPv4 works, but ${request.To} has an IPv6 address too, which many programs try first.`;
     if (!trace.Reachable && evidence?.outcome.result !== "error")
-      return { evidence, trace: { ...trace, AlsoFound: [hint, ...trace.AlsoFound] } };
+      return { evidence, trace: { ...trace, OtherFindings: [hint, ...trace.OtherFindings] } };
   }
 
   // A proxy accepts a connection before it knows whether it reaches its server. So the trace goes on from there.
@@ -56,8 +56,12 @@ export async function traceConnection(parts: TraceParts, request: TraceRequest):
     undefined,
   );
   const Text = `weft's proxy connects to ${formatSocketAddress(proxy.address, proxy.port)}`;
-  const hop: TraceHop = { Node: name, Place: name, Way: "there", Step: "proxy", Text, Rules: [] };
-  const Hops = [...traced.trace.Hops.filter(({ Way }) => Way === "there"), hop, ...onward.trace.Hops];
+  const hop: TraceHop = { Node: name, Namespace: name, Direction: "forward", Step: "proxy", Text, Rules: [] };
+  const Hops = [
+    ...traced.trace.Hops.filter(({ Direction }) => Direction === "forward"),
+    hop,
+    ...onward.trace.Hops,
+  ];
   if (onward.evidence && proxyReached(onward.evidence)) return { trace: failed(lostRules(name), Hops) };
   const before = onward.trace.Reachable ? `The probe reaches weft's proxy, and ` : "";
   return { ...onward, trace: { ...onward.trace, Verdict: before + onward.trace.Verdict, Hops } };
@@ -85,7 +89,7 @@ async function traceAllPackets(parts: TraceParts, source: Source, request: Trace
   if (echo.trace.Reachable) return large;
   if ((await traceFrom(parts, source, ping, undefined)).trace.Reachable) return echo;
   const hint = `Large answers were not tried, because ${sent.destination} answers no ping.`;
-  return { ...large, trace: { ...large.trace, AlsoFound: [...large.trace.AlsoFound, hint] } };
+  return { ...large, trace: { ...large.trace, OtherFindings: [...large.trace.OtherFindings, hint] } };
 }
 
 /** Looks up the target, sends one round of probes, and judges the one that has fared worst. */
@@ -126,7 +130,7 @@ async function traceFrom(
     trace: {
       ...trace,
       Hops: [...names, ...trace.Hops],
-      AlsoFound: [...tally(aim, failures.length), ...trace.AlsoFound],
+      OtherFindings: [...tally(aim, failures.length), ...trace.OtherFindings],
     },
   };
 }
@@ -170,7 +174,7 @@ async function runRound(
   });
 }
 
-/** Returns `count` items of the source's node. Throws NODE_SILENT. */
+/** Returns `count` items of the source's node. Throws NODE_UNREACHABLE. */
 async function askSource<Body, Item>(
   { node }: TraceParts,
   source: Source,
@@ -185,7 +189,7 @@ async function askSource<Body, Item>(
   const [first, ...rest] = answer?.items ?? [];
   if (first !== undefined && rest.length === count - 1) return [first, ...rest];
   throw new WeftError(
-    "NODE_SILENT",
+    "NODE_UNREACHABLE",
     `cannot send a probe on ${node.questions.hostnameOf(source.node)}: ${answer?.failure ?? "its answer is not complete"}`,
   );
 }
@@ -200,7 +204,14 @@ function tally({ probes, service }: Aim, failures: number): readonly string[] {
 }
 
 function failed({ cause, verdict, advice }: Failure, hops: readonly TraceHop[]): Trace {
-  return { Reachable: false, Cause: cause, Verdict: verdict, Advice: advice, Hops: [...hops], AlsoFound: [] };
+  return {
+    Reachable: false,
+    Cause: cause,
+    Verdict: verdict,
+    Advice: advice,
+    Hops: [...hops],
+    OtherFindings: [],
+  };
 }
 
 function noFreePort(name: string): Failure {

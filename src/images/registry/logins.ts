@@ -3,7 +3,7 @@
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
-import type { Login } from "../../api/index.ts";
+import type { AuthConfig } from "../../api/index.ts";
 import { WeftError } from "../../core/index.ts";
 import { type ImageName, registryOf } from "./image-name.ts";
 
@@ -13,7 +13,7 @@ type Variables = Readonly<Record<string, string | undefined>>;
 export function findLogin(
   { registry: Registry, repository }: Pick<ImageName, "registry" | "repository">,
   variables: Variables,
-): Login | undefined {
+): AuthConfig | undefined {
   const { HOME = homedir(), DOCKER_CONFIG = join(HOME, ".docker"), XDG_RUNTIME_DIR } = variables;
   const ofPodman = XDG_RUNTIME_DIR
     ? `${XDG_RUNTIME_DIR}/containers`
@@ -43,7 +43,7 @@ function readOthersLogins(file: string): Map<string, string> {
 }
 
 /** Writes a login to weft's own file, which only the user can read. Returns the file's path. Throws INVALID_CONFIG. */
-export function saveLogin({ Registry, Username, Password }: Login, variables: Variables): string {
+export function saveLogin({ Registry, Username, Password }: AuthConfig, variables: Variables): string {
   const file = ownFile(variables);
   writeLogins(
     file,

@@ -127,7 +127,7 @@ export class RemoteIpamDriver implements IpamDriver {
   #refusal(method: string, answer: unknown, should: string): WeftError {
     const text = JSON.stringify(answer) ?? "nothing";
     return new WeftError(
-      "DRIVER_ANSWER",
+      "INVALID_DRIVER_RESPONSE",
       `plugin ${this.name} answered ${text.slice(0, 300)} to IpamDriver.${method} where it should be ${should}`,
     );
   }

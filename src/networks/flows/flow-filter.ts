@@ -29,7 +29,7 @@ function endFilter(wanted: string | undefined): (end: FlowEnd) => boolean {
   return ({ Kind, Name, Service }) =>
     Service === wanted ||
     (Service !== undefined && Name.startsWith(`${wanted}.`)) ||
-    (Kind === "outside" ? matchesName(wanted.toLowerCase(), Name) : Name === wanted);
+    (Kind === "external" ? matchesName(wanted.toLowerCase(), Name) : Name === wanted);
 }
 
 function portFilter(wanted: string | undefined): (flow: Flow) => boolean {

@@ -65,7 +65,7 @@ export class FlowSampler {
     const ofClients = new Map<string, number>();
     const passed = this.#flowsOf(judge, news).filter(({ From, Verdict }) => {
       if (Verdict === "denied") return false; // it is cut, and its packets are among the refusals
-      const source = From.Kind === "outside" ? "outside" : From.Name;
+      const source = From.Kind === "external" ? "outside" : From.Name;
       const isKept = (ofClients.get(source) ?? 0) < mostOfClient;
       const counts = isKept ? ofClients : losses;
       counts.set(source, (counts.get(source) ?? 0) + 1);
@@ -146,7 +146,7 @@ export class FlowSampler {
     return (
       judgement && {
         ...flowView(judgement, 0, hostnameOf),
-        To: { Kind: "outside", Name: refusal.name, Address: "" },
+        To: { Kind: "external", Name: refusal.name, Address: "" },
         Protocol: "dns",
         ...figures,
         ...outdated(judgement),

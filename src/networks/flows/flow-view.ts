@@ -44,7 +44,7 @@ export function flowView(
 export function endView(end: JudgedEnd, hostnameOf: HostnameOf): FlowEnd {
   const { address: Address } = end;
   if (end.kind === "host") return { Kind: "node", Name: hostnameOf(end.node), Address };
-  if (end.kind === "outside") return { Kind: "outside", Name: end.names[0] ?? Address, Address };
+  if (end.kind === "external") return { Kind: "external", Name: end.names[0] ?? Address, Address };
   const Service = serviceOf(end.member);
   return {
     Kind: "container",

@@ -13,7 +13,7 @@ export function networksOf(former: readonly Policy[], { put, remove }: PolicyCha
   ];
 }
 
-/** Returns what a change does to the `former` policies, and what the user should know. Throws POLICY_REFUSED. */
+/** Returns what a change does to the `former` policies, and what the user should know. Throws POLICY_REJECTED. */
 export function checkChange(
   former: readonly Policy[],
   change: PolicyChange,
@@ -69,7 +69,7 @@ export function checkChange(
   };
 }
 
-/** Throws POLICY_REFUSED if one of the policies is for a network whose options allow none. */
+/** Throws POLICY_REJECTED if one of the policies is for a network whose options allow none. */
 export function refuseByOptions(
   put: readonly Policy[],
   networks: readonly Pick<NetworkRecord, "name" | "driver" | "options">[],
@@ -85,12 +85,12 @@ export function refuseByOptions(
   );
 }
 
-/** Throws POLICY_REFUSED if there are problems. */
+/** Throws POLICY_REJECTED if there are problems. */
 export function refuseAll(remarks: readonly PolicyRemark[]): void {
   const problems = remarks.map(remarkText);
   const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : "";
   if (problems.length > 0)
-    throw new WeftError("POLICY_REFUSED", `${problems[0]}${more}`, { details: { problems } });
+    throw new WeftError("POLICY_REJECTED", `${problems[0]}${more}`, { details: { problems } });
 }
 
 /** The command line finds the line of a file by this form. */

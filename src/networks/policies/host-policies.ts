@@ -109,9 +109,9 @@ export class HostPolicies implements PolicyOperations {
     const report = {
       Changes: checked.flatMap(({ Changes }) => Changes),
       Warnings: checked.flatMap(({ Warnings }) => Warnings),
-      Cut: [...here.cut, ...there.cut],
+      DroppedFlows: [...here.cut, ...there.cut],
     };
-    if (isDryRun) return { ...report, Unreached: [...here.silent, ...there.silent] };
+    if (isDryRun) return { ...report, UnreachableNodes: [...here.silent, ...there.silent] };
 
     await manager?.store.transact((transaction) => {
       checkChange(clusterPolicies(transaction), global, there); // another manager may have changed them meanwhile
@@ -120,10 +120,10 @@ export class HostPolicies implements PolicyOperations {
     if (!isEmpty(local))
       await controller.policies.set({ scope: "local", policies: afterChange(this.#local, local) });
     this.announce(report.Changes);
-    return { ...report, Unreached: manager === undefined ? [] : await this.untilEnforced() };
+    return { ...report, UnreachableNodes: manager === undefined ? [] : await this.untilEnforced() };
   }
 
-  /** Removes policies of the cluster, or with `isDryRun` only checks that. Throws POLICY_REFUSED. */
+  /** Removes policies of the cluster, or with `isDryRun` only checks that. Throws POLICY_REJECTED. */
   removeFromCluster(remove: readonly string[], isDryRun: boolean): Promise<PolicyReport> {
     return this.#lock.run("change", () =>
       this.#change({ put: [], remove: [] }, { put: [], remove }, isDryRun),
@@ -145,7 +145,7 @@ export class HostPolicies implements PolicyOperations {
   }
 
   /** Resolves when each node that answers enforces the cluster's policies. Returns the other nodes. Throws NOT_A_MANAGER. */
-  async untilEnforced(): Promise<PolicyReport["Unreached"]> {
+  async untilEnforced(): Promise<PolicyReport["UnreachableNodes"]> {
     const { questions, manager } = this.#init.node;
     const answers = await questions.collect(enforceQuestion, policyRevision(manager.store), {
       nodes: "all",

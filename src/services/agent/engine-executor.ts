@@ -1,6 +1,6 @@
 import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
-import { ExecCreate, type Login, type VolumeCreate } from "../../api/index.ts";
+import { type AuthConfig, ExecCreate, type VolumeCreate } from "../../api/index.ts";
 import type { Controller, Endpoint } from "../../cnm/index.ts";
 import { compact, deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
@@ -71,7 +71,7 @@ export class EngineExecutor implements Executor {
     );
   }
 
-  async pull(image: string, login: Login | undefined, signal: AbortSignal): Promise<void> {
+  async pull(image: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void> {
     await this.#imagesOf(this.#requireApi()).pull(image, login, signal);
   }
 
@@ -87,13 +87,13 @@ export class EngineExecutor implements Executor {
   async start(task: FilledTask): Promise<void> {
     const api = this.#requireApi();
     const { docker } = this.#engines;
-    const networks = task.sandbox.Networks.map(({ Network }) => Network);
+    const networks = task.container.Networks.map(({ Network }) => Network);
     await docker?.sync(networks);
     // The task's end does not end these requests: the engine would go on, and leave a container that nobody looks for.
     const patience = AbortSignal.timeout(startPatienceMs);
     // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
     const DriverOpts = docker && { [publishOption]: "true", [nameOption]: task.name };
-    const endpoints = task.sandbox.Networks.map(({ Network, IPv4Address, IPv6Address }) => {
+    const endpoints = task.container.Networks.map(({ Network, IPv4Address, IPv6Address }) => {
       const IPAMConfig =
         (IPv4Address ?? IPv6Address) === undefined ? undefined : { IPv4Address, IPv6Address };
       return [Network, compact({ DriverOpts, IPAMConfig })] as const;
@@ -198,9 +198,9 @@ export class EngineExecutor implements Executor {
   #hasBackends(): boolean {
     return this.#controller
       .sandboxes()
-      .filter((sandbox) => sandbox.info().externalNetns !== undefined)
-      .some((sandbox) =>
-        sandbox.endpoints().some((endpoint) => endpoint.record().join?.backend !== undefined),
+      .filter((container) => container.info().externalNetns !== undefined)
+      .some((container) =>
+        container.endpoints().some((endpoint) => endpoint.record().join?.backend !== undefined),
       );
   }
 

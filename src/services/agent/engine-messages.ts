@@ -1,13 +1,13 @@
 // The messages about containers in the API of a Docker Engine (docs.docker.com/reference/api/engine). Podman serves the same API.
 
 import { z } from "zod";
-import type { Mount, TaskSandbox } from "../../api/index.ts";
+import type { Mount, TaskContainer } from "../../api/index.ts";
 import type { OutputPiece } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import type { OutputLine } from "./executor.ts";
 
 /** Returns the body of POST /containers/create. The container gets only its first network: Docker 24 and older take no more. */
-export function containerConfig({ sandbox, ports }: FilledTask) {
+export function containerConfig({ container, ports }: FilledTask) {
   const {
     Command,
     Networks,
@@ -19,7 +19,7 @@ export function containerConfig({ sandbox, ports }: FilledTask) {
     Domainname,
     StopTimeout,
     ...names
-  } = sandbox;
+  } = container;
   const {
     Image,
     Entrypoint,
@@ -99,7 +99,7 @@ function mountsOf(mounts: readonly Mount[]) {
 }
 
 /** Only the drivers that write files take limits for them. They get weft's defaults. */
-function logConfigOf({ Driver = "json-file", Options, MaxSize, MaxFile }: TaskSandbox["LogConfig"]) {
+function logConfigOf({ Driver = "json-file", Options, MaxSize, MaxFile }: TaskContainer["LogConfig"]) {
   const [size, files] = ["json-file", "local"].includes(Driver)
     ? [MaxSize ?? 10 * 1024 * 1024, MaxFile ?? 3]
     : [MaxSize, MaxFile];

@@ -1,4 +1,4 @@
-import type { ExecCreate, HealthCheck, Login, VolumeCreate } from "../../api/index.ts";
+import type { AuthConfig, ExecCreate, HealthCheck, VolumeCreate } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
 import type { Checked } from "../../containers/index.ts";
@@ -15,7 +15,7 @@ export interface Executor {
   /** Returns a task's container, whether it runs or has ended. */
   find(task: string): Promise<TaskContainer | undefined>;
   /** Gets an image, unless the executor has it. */
-  pull(image: string, login: Login | undefined, signal: AbortSignal): Promise<void>;
+  pull(image: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void>;
   /** Returns the images that {@link pull} added and that no container uses. */
   unusedImages(): Promise<readonly UnusedImage[]>;
   /** Creates a task's container and starts it. The task's secrets are among its mounts. After an error, there is no container. */
@@ -67,14 +67,14 @@ export interface Executors {
 }
 
 /** Returns the executor that runs a task. An engine gets the tasks with images, except those that ran before it was added. */
-export function executorFor({ runtime, engine }: Executors, { id, sandbox }: FilledTask): Executor {
-  return sandbox.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
+export function executorFor({ runtime, engine }: Executors, { id, container }: FilledTask): Executor {
+  return container.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
 }
 
 /** Returns the names of the volumes whose files stay behind if another executor takes this node's tasks. Those with options are mounts. */
 export function volumesOfTasks(records: NodeRecords): readonly string[] {
   const names = ownTasks(records)
-    .flatMap(({ sandbox: { Command } }) => (Command.Image === undefined ? [] : Command.Mounts))
+    .flatMap(({ container: { Command } }) => (Command.Image === undefined ? [] : Command.Mounts))
     .filter(
       ({ Type, Source, Volume }) =>
         Type === "volume" && Source !== "" && Volume?.Options.device === undefined,

@@ -58,7 +58,7 @@ export class ImageCollector {
   async #remove(image: UnusedImage, [name, ...rest]: readonly string[]): Promise<void> {
     const { node, pulls } = this.#context;
     if (name !== undefined) return pulls.run(name, () => this.#remove(image, rest));
-    const assigned = ownTasks(node.records).flatMap(({ sandbox }) => sandbox.Command.Image ?? []);
+    const assigned = ownTasks(node.records).flatMap(({ container }) => container.Command.Image ?? []);
     if (!assigned.some((one) => image.names.includes(canonicalName(one)))) await image.remove();
   }
 }

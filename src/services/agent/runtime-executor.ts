@@ -1,8 +1,8 @@
 import {
+  type AuthConfig,
+  ContainerCreate,
   type HostOperations,
-  type Login,
   logLinesOf,
-  SandboxCreate,
   type VolumeCreate,
 } from "../../api/index.ts";
 import { hasMeshPorts } from "../../balancer/index.ts";
@@ -65,8 +65,11 @@ export class RuntimeExecutor implements Executor {
     return [...this.#init.registry.all()].filter(({ config }) => config.Command !== undefined);
   }
 
-  async pull(Name: string, Login: Login | undefined, signal: AbortSignal): Promise<void> {
-    await this.#init.images.pull({ Name, IfMissing: true, isForTask: true, ...compact({ Login }) }, signal);
+  async pull(Name: string, AuthConfig: AuthConfig | undefined, signal: AbortSignal): Promise<void> {
+    await this.#init.images.pull(
+      { Name, IfMissing: true, isForTask: true, ...compact({ AuthConfig }) },
+      signal,
+    );
   }
 
   async unusedImages(): Promise<readonly UnusedImage[]> {
@@ -75,14 +78,14 @@ export class RuntimeExecutor implements Executor {
 
   async start(task: FilledTask): Promise<void> {
     const { manager, records } = this.#init;
-    const request = sandboxRequest(task);
+    const request = containerRequest(task);
     const virtuals = [...records.all(virtualTable).values()];
     const needsMesh = virtuals.some(
       (one) => one.id === virtualIdOf(task.service, one.network) && hasMeshPorts(one),
     );
     if (needsMesh && namespacesOf(request).userNamespace === true)
       throw new WeftError("INVALID_OPTION", noMeshWithNetAdmin);
-    await manager.createSandbox(request, { start: true });
+    await manager.createContainer(request, { start: true });
   }
 
   async volumes(): Promise<readonly StoredVolume[]> {
@@ -130,23 +133,23 @@ export class RuntimeExecutor implements Executor {
               .replace(/\r?\n$/, ""),
           };
       },
-      stop: () => manager.stopSandbox(id, { timeout: undefined }),
-      remove: () => manager.removeSandbox(id, { force: true }),
+      stop: () => manager.stopContainer(id, { timeout: undefined }),
+      remove: () => manager.removeContainer(id, { force: true }),
     };
   }
 }
 
 /** Returns the request of `weft run` for a task. */
-export function sandboxRequest({
+export function containerRequest({
   name,
-  sandbox,
+  container,
   ports,
-}: Pick<FilledTask, "name" | "sandbox" | "ports">): SandboxCreate {
+}: Pick<FilledTask, "name" | "container" | "ports">): ContainerCreate {
   const Ports = ports.map(
     ({ HostAddress, Published, Target, Protocol }) =>
       `${selectorPrefix(HostAddress)}${Published}:${Target}/${Protocol}`,
   );
-  const NetworkMode = sandbox.NetworkMode === "bridge" ? "" : sandbox.NetworkMode; // a sandbox is on `bridge` by default
+  const NetworkMode = container.NetworkMode === "bridge" ? "" : container.NetworkMode; // a sandbox is on `bridge` by default
   const Health = { Args: [] }; // the task's life runs the check, and acts on it
-  return SandboxCreate.parse({ ...sandbox, Name: name, NetworkMode, Ports, Health });
+  return ContainerCreate.parse({ ...container, Name: name, NetworkMode, Ports, Health });
 }

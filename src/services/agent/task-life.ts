@@ -146,7 +146,7 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
   );
   const prepare = async () => {
     signal.throwIfAborted();
-    await node.networks.catchUp(task.sandbox.Networks.map(({ Network }) => Network));
+    await node.networks.catchUp(task.container.Networks.map(({ Network }) => Network));
     return withSecrets(withHostAddresses(task, context.addressesOf), node.managers, context.secretFiles);
   };
   const prepared = task.spec.isHeld && (await starts.run(prepare));
@@ -163,12 +163,12 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
 
 /** Gets a task's image. A slow registry holds up only the tasks with this image, and none that should end. */
 async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTask, signal: AbortSignal) {
-  const { Image } = task.sandbox.Command;
+  const { Image } = task.container.Command;
   if (Image === undefined) return;
   const pull = async () => {
     signal.throwIfAborted();
     const answer = task.spec.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
-    await executor.pull(Image, answer?.Login, signal);
+    await executor.pull(Image, answer?.AuthConfig, signal);
   };
   await unlessAborted(signal, pulls.run(canonicalName(Image), pull));
 }
@@ -198,7 +198,7 @@ async function whileHealthy(
     context.report({ State: "starting", Message: "" });
     const isConnected = () =>
       container.endpoints().filter((endpoint) => endpoint.record().state === "ready").length >=
-      task.sandbox.Networks.length;
+      task.container.Networks.length;
     const times = { withinMs: readyWithinMs, everyMs: checkStartEveryMs, signal };
     if (!(await waitUntil(context.clock, times, isConnected)))
       return "its engine has not connected it to weft's networks";
@@ -274,7 +274,7 @@ async function takeConnections(
   signal: AbortSignal,
 ): Promise<never> {
   const weightNow = () => weightOf(context.node.records.own ?? { labels: {} });
-  const gateway = gatewayNetworkOf(task.sandbox, context.node.records.networks);
+  const gateway = gatewayNetworkOf(task.container, context.node.records.networks);
   for (;;) {
     signal.throwIfAborted();
     const weight = weightNow();

@@ -9,12 +9,15 @@ export async function withSecrets(
   managers: Pick<ClusterNode["managers"], "call">,
   files: Pick<SecretFiles, "write">,
 ): Promise<FilledTask> {
-  const { id: Task, sandbox, secrets = [] } = task;
+  const { id: Task, container, secrets = [] } = task;
   const mounts = await files.write(Task, secrets, async (Secret) =>
     Buffer.from((await managers.call(fetchSecret, { Task, Secret })).Data, "base64"),
   );
   return {
     ...task,
-    sandbox: { ...sandbox, Command: { ...sandbox.Command, Mounts: [...sandbox.Command.Mounts, ...mounts] } },
+    container: {
+      ...container,
+      Command: { ...container.Command, Mounts: [...container.Command.Mounts, ...mounts] },
+    },
   };
 }

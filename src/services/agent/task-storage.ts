@@ -16,11 +16,11 @@ import type { Executor, Executors, StoredVolume } from "./executor.ts";
  * missing host path, VOLUME_NOT_FOUND for a bound volume that has disappeared, and the executor's errors.
  */
 export async function prepareMounts(
-  { sandbox, spec }: FilledTask,
+  { container, spec }: FilledTask,
   executor: Executor,
   hostname: string,
 ): Promise<StorageKind[]> {
-  const { Mounts, Devices = [], Rootfs } = sandbox.Command;
+  const { Mounts, Devices = [], Rootfs } = container.Command;
   for (const { Source } of Devices) await isDirectory("device", Source);
   if (Rootfs !== "") await isDirectory("rootfs", Rootfs);
   const named = Mounts.filter(({ Type, Source }) => Type === "volume" && Source !== "");
@@ -72,10 +72,10 @@ function kindOfVolume(volume: StoredVolume): StorageKind {
 
 /** Lists the image's `VOLUME` paths that get an anonymous volume, for a report. Mounting a parent directory does not prevent that. */
 export function unmountedVolumes(
-  { sandbox }: FilledTask,
+  { container }: FilledTask,
   declared: readonly string[] = [],
 ): string | undefined {
-  const targets = sandbox.Command.Mounts.map(({ Target }) => resolve("/", Target));
+  const targets = container.Command.Mounts.map(({ Target }) => resolve("/", Target));
   const paths = declared.filter((path) => !targets.includes(resolve("/", path)));
   return paths.length === 0 ? undefined : paths.join(", ").slice(0, longestMessage);
 }

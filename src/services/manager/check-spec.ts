@@ -21,11 +21,11 @@ export function checkServiceName(name: string): void {
 
 /** Checks a service's configuration by itself, and as a successor of `previous`. Throws INVALID_NAME, INVALID_PORT and INVALID_REQUEST. */
 export function checkSpec(spec: ServiceSpec, previous = spec): void {
-  const { Name, Mode, Constraints, Sandbox } = spec;
+  const { Name, Mode, Constraints, Container } = spec;
   checkServiceName(Name);
   for (const constraint of Constraints) parseConstraint(constraint);
-  for (const { Aliases = [] } of Sandbox.Networks) for (const alias of Aliases) checkName("alias", alias);
-  checkHostname("domain name", Sandbox.Domainname);
+  for (const { Aliases = [] } of Container.Networks) for (const alias of Aliases) checkName("alias", alias);
+  checkHostname("domain name", Container.Domainname);
   if (Name !== previous.Name || Mode !== previous.Mode)
     refuse("the name and the mode of a service cannot change: remove the service and create it again");
   if (Mode === "global" && spec.Replicas !== 1)
@@ -42,10 +42,10 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
 
 /** The nodes have the volume already. They would refuse the new tasks when the old ones have stopped, or keep the old options in silence. */
 function checkVolumes(spec: ServiceSpec, previous: ServiceSpec): void {
-  if (spec.Sandbox.Command.Mounts.length > maxMounts)
+  if (spec.Container.Command.Mounts.length > maxMounts)
     refuse(`a service can have at most ${maxMounts} mounts`);
-  for (const { Source, Volume } of spec.Sandbox.Command.Mounts) {
-    const former = previous.Sandbox.Command.Mounts.find(
+  for (const { Source, Volume } of spec.Container.Command.Mounts) {
+    const former = previous.Container.Command.Mounts.find(
       (mount) => mount.Source === Source && mount.Volume,
     )?.Volume;
     if (Volume !== undefined && former !== undefined && !deepEqual(Volume.Options, former.Options))
@@ -57,7 +57,7 @@ function refuse(why: string): never {
   throw new WeftError("INVALID_REQUEST", why);
 }
 
-function checkCommand({ Health, Sandbox: { Command, Networks } }: ServiceSpec): void {
+function checkCommand({ Health, Container: { Command, Networks } }: ServiceSpec): void {
   if (Command.Image === undefined) {
     if (Command.Args.length + (Command.Entrypoint?.length ?? 0) === 0)
       refuse("a service needs an image, or a rootfs and a command");
@@ -85,8 +85,8 @@ function checkPorts(all: ServiceSpec["Ports"]): void {
   }
 }
 
-function checkNetworks({ Sandbox, Ports, EndpointMode, Balance, Mode, Update }: ServiceSpec): void {
-  const { NetworkMode } = Sandbox;
+function checkNetworks({ Container, Ports, EndpointMode, Balance, Mode, Update }: ServiceSpec): void {
+  const { NetworkMode } = Container;
   const has = (mode: string) => Ports.some((port) => port.Mode === mode);
   if (!["", "host", "none", "bridge"].includes(NetworkMode))
     refuse(`a service cannot use the network ${NetworkMode}: use overlay networks, bridge, host or none`);
@@ -110,17 +110,17 @@ function checkNetworks({ Sandbox, Ports, EndpointMode, Balance, Mode, Update }: 
 }
 
 function checkAddresses(spec: ServiceSpec): void {
-  const { Sandbox, Mode, Replicas, Update, EndpointMode } = spec;
-  if (Sandbox.Networks.some(({ MacAddress, LinkLocalIPs }) => (MacAddress ?? LinkLocalIPs) !== undefined))
+  const { Container, Mode, Replicas, Update, EndpointMode } = spec;
+  if (Container.Networks.some(({ MacAddress, LinkLocalIPs }) => (MacAddress ?? LinkLocalIPs) !== undefined))
     refuse("a service cannot choose a MAC address or a link-local address: leave it out");
-  for (const { IPv4Address, IPv6Address } of Sandbox.Networks)
+  for (const { IPv4Address, IPv6Address } of Container.Networks)
     for (const [family, address] of [
       [4, IPv4Address],
       [6, IPv6Address],
     ] as const)
       if (address !== undefined && familyOf(parseAddress(address)) !== family)
         refuse(`${address} is no IPv${family} address`);
-  const [address] = taskAddresses(Sandbox);
+  const [address] = taskAddresses(Container);
   if (address !== undefined && (Mode === "global" || Replicas > 1))
     refuse(
       `the tasks of a service cannot share the address ${address}: use one replica, or a fixed virtual IP (--vip, x-weft-vip)`,

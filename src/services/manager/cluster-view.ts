@@ -96,7 +96,7 @@ export class ClusterView {
 
   /** Returns the volumes and directories that a prepared task writes to. */
   writtenMounts(task: TaskRecord): readonly { readonly source: string; readonly kind: StorageKind }[] {
-    const { Mounts } = fillTask(task, this.templateOf(task), this.node(task.node)).sandbox.Command;
+    const { Mounts } = fillTask(task, this.templateOf(task), this.node(task.node)).container.Command;
     return Mounts.map(({ Source }, at) => ({
       source: Source,
       kind: task.status.storage?.[at] ?? "disposable",

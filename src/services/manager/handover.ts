@@ -80,7 +80,7 @@ export function predecessorsOf(slot: ServiceSlot, task: TaskRecord): readonly Ta
     // start-first permits a brief, supervised overlap, but not one with a task that nobody can stop.
     if (isExclusive(slot, old) && (isStopFirst || hasEnded(old) || !cluster.isReady(old.node))) return true;
     if (hasEnded(old)) return false;
-    if (taskAddresses(service.spec.Sandbox).length > 0) return true;
+    if (taskAddresses(service.spec.Container).length > 0) return true;
     // Other tasks stop first only in an update. A drain starts the new task first, so that no request is dropped.
     if (isWanted(old)) return isStopFirst && old.spec.version !== task.spec.version;
     return isUpdating(service) && (isStopFirst || old.status.state !== "running");

@@ -52,7 +52,8 @@ export function place(board: TaskBoard): void {
     }
     const assigned = slot.assign(task, node, {
       hasLogin: board.hasLogin(service.id) || undefined,
-      isHeld: predecessors.length > 0 || template.sandbox.Command.Mounts.some(mayPersistWrites) || undefined,
+      isHeld:
+        predecessors.length > 0 || template.container.Command.Mounts.some(mayPersistWrites) || undefined,
       requiredVolumes: requiredVolumes(slot, task, node),
     });
     spread.add(assigned, slot.tasks);

@@ -1,4 +1,4 @@
-import type { ServiceSpec, TaskSandbox } from "../../api/index.ts";
+import type { ServiceSpec, TaskContainer } from "../../api/index.ts";
 import type { VirtualService } from "../../balancer/index.ts";
 import {
   type ClusterNetwork,
@@ -35,7 +35,7 @@ export interface ServiceParts extends SecretParts {
   /** It has to match the transaction. */
   readonly index: TaskIndex;
   /** The sandboxes of tasks that this transaction may add. The index only sees them after the commit. */
-  readonly unindexedSandboxes?: readonly TaskSandbox[];
+  readonly unindexedContainers?: readonly TaskContainer[];
   /** The addresses that the services of this change have chosen. No VIP gets one of them by chance. */
   readonly chosenAddresses?: readonly IpAddress[];
   readonly createNetwork: (transaction: Transaction, request: ClusterNetworkRequest) => ClusterNetwork;
@@ -82,7 +82,7 @@ export function putService(
       previous?.spec.Ports ?? [],
       serviceTable.list(transaction).filter(isOther),
     ),
-    Sandbox: { ...desired.Sandbox, Networks: networks.map(({ endpoint }) => endpoint) },
+    Container: { ...desired.Container, Networks: networks.map(({ endpoint }) => endpoint) },
   };
   const now = parts.clock.now();
   if (previous !== undefined && deepEqual(spec, previous.spec) && !hasFailedUpdate(previous)) return previous;
@@ -94,7 +94,7 @@ export function putService(
   putVirtuals(
     transaction,
     service,
-    usedNetworks(networkTable.list(transaction), parts.index, service, parts.unindexedSandboxes),
+    usedNetworks(networkTable.list(transaction), parts.index, service, parts.unindexedContainers),
     parts.chosenAddresses,
   );
   serviceTable.put(transaction, service.id, service);
@@ -105,7 +105,7 @@ export function putService(
  * Gives a service its previous configuration. `cause` is the failed update, if any. Tasks that still have this configuration stay. Throws INVALID_REQUEST
  * if there is no previous configuration, and the errors of {@link putService} if its network or port is no longer available.
  */
-export function rollBackService(
+export function rollbackService(
   transaction: Transaction,
   parts: ServiceParts,
   service: ServiceRecord,
@@ -179,7 +179,7 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
 }
 
 interface ServiceNetwork {
-  readonly endpoint: ServiceSpec["Sandbox"]["Networks"][number];
+  readonly endpoint: ServiceSpec["Container"]["Networks"][number];
   readonly network: ClusterNetwork;
 }
 
@@ -187,9 +187,9 @@ interface ServiceNetwork {
 function networksOf(
   transaction: Transaction,
   parts: ServiceParts,
-  { Sandbox, Ports }: ServiceSpec,
+  { Container, Ports }: ServiceSpec,
 ): readonly ServiceNetwork[] {
-  if (Sandbox.NetworkMode !== "") return [];
+  if (Container.NetworkMode !== "") return [];
   const all = networkTable.list(transaction);
   const attach = (endpoint: ServiceNetwork["endpoint"]): ServiceNetwork => {
     const { Network } = endpoint;
@@ -208,7 +208,7 @@ function networksOf(
       });
     return { network, endpoint: { ...endpoint, Network: network.name } };
   };
-  const networks = Sandbox.Networks.map(attach);
+  const networks = Container.Networks.map(attach);
   const isClosed = () => Ports.length > 0 && networks.every(({ network }) => !hasWayOut(network));
   if (networks.length === 0 || isClosed()) networks.push(attach({ Network: ingress.name }));
   if (isClosed())
@@ -239,7 +239,7 @@ function putVirtuals(
 ): void {
   const previous = virtualTable.list(transaction, id);
   const aliasesIn = (network: ClusterNetwork) => {
-    const endpoint = spec.Sandbox.Networks.find(({ Network }) => Network === network.name);
+    const endpoint = spec.Container.Networks.find(({ Network }) => Network === network.name);
     // On a network that only old tasks have, the aliases stay as they are.
     return (endpoint ? endpoint.Aliases : previous.find((one) => one.network === network.id)?.aliases) ?? [];
   };

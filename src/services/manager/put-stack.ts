@@ -1,4 +1,4 @@
-import type { Login, SecretCreate, ServiceSpec, StackChange } from "../../api/index.ts";
+import type { AuthConfig, SecretCreate, ServiceSpec, StackChange } from "../../api/index.ts";
 import { type ClusterNetwork, type ClusterNetworkRequest, networkTable } from "../../cluster/index.ts";
 import { checkName } from "../../cnm/index.ts";
 import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../core/index.ts";
@@ -24,13 +24,13 @@ export interface StackRequest {
   /** Without them, the stack's policies stay as they are. */
   readonly policies?: StackPolicies;
   /** The logins with which the nodes may pull the services' images. */
-  readonly logins?: readonly Login[];
+  readonly logins?: readonly AuthConfig[];
   /** Whether the stack's other services and policies are removed. */
   readonly prune: boolean;
 }
 
 /**
- * Creates or changes the parts of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, POLICY_REFUSED, and the errors of
+ * Creates or changes the parts of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, POLICY_REJECTED, and the errors of
  * createNetwork(), putSecret() and {@link putService}; the transaction then writes nothing.
  */
 export function putStack(
@@ -116,7 +116,7 @@ function asPartOf(stack: string, spec: ServiceSpec, previous: ServiceRecord | un
   return {
     ...spec,
     Labels: { ...spec.Labels, [stackLabel]: stack, [dockerStackLabel]: stack },
-    Sandbox: { ...spec.Sandbox, Labels: { ...spec.Sandbox.Labels, [stackLabel]: stack } },
+    Container: { ...spec.Container, Labels: { ...spec.Container.Labels, [stackLabel]: stack } },
     // A return to 0 after `weft service update --force` would replace the tasks again.
     ForceUpdate: spec.ForceUpdate || (previous?.spec.ForceUpdate ?? 0),
   };

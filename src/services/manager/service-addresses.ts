@@ -53,7 +53,7 @@ export function releaseChosen(
   desired: ServiceSpec | undefined,
   chosen: readonly IpAddress[] = [],
 ): void {
-  const keptByTask = desired === undefined ? [] : taskAddresses(desired.Sandbox);
+  const keptByTask = desired === undefined ? [] : taskAddresses(desired.Container);
   const keptVips = fixedVips(desired ?? {});
   const passed = fixedVips(spec).filter((vip) => chosen.includes(vip) && !keptVips.includes(vip));
   for (const network of virtualTable
@@ -81,7 +81,7 @@ export function assignServiceAddresses(
     const name = owner === id ? spec.Name : serviceTable.get(transaction, owner)?.spec.Name;
     return name && `service ${name}`;
   };
-  fixAddresses(transaction, network, id, taskAddresses(spec.Sandbox, network.name), nameOf);
+  fixAddresses(transaction, network, id, taskAddresses(spec.Container, network.name), nameOf);
   if (spec.EndpointMode !== "vip" || !takesVips(network)) {
     freeAll(transaction, network.id, id);
     return [];

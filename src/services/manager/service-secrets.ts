@@ -1,7 +1,7 @@
 // Which secrets, configs and logins belong to a service, and which node may read them.
 
 import { resolve } from "node:path";
-import type { Login, ServiceSpec } from "../../api/index.ts";
+import type { AuthConfig, ServiceSpec } from "../../api/index.ts";
 import { deepEqual, type Id, WeftError } from "../../core/index.ts";
 import { parseImageName } from "../../images/index.ts";
 import {
@@ -26,7 +26,7 @@ import { type TaskIndex, templateFor } from "./task-index.ts";
 export function withSecretVersions(reader: StoreReader, spec: ServiceSpec): ServiceSpec {
   const Secrets = resolveReferences(reader, "secret", spec.Secrets);
   const Configs = resolveReferences(reader, "config", spec.Configs);
-  const taken = new Set(["/", ...spec.Sandbox.Command.Mounts.map(({ Target }) => resolve("/", Target))]);
+  const taken = new Set(["/", ...spec.Container.Command.Mounts.map(({ Target }) => resolve("/", Target))]);
   for (const { Name, Target } of [...Secrets, ...Configs]) {
     if (taken.has(Target))
       throw new WeftError("INVALID_REQUEST", `duplicate mount point ${Target}: give ${Name} another target`);
@@ -62,9 +62,9 @@ export function shareLogin(
   transaction: Transaction,
   index: TaskIndex,
   service: ServiceRecord,
-  logins: readonly Login[],
+  logins: readonly AuthConfig[],
 ): void {
-  const login = loginFor(service.spec.Sandbox, logins);
+  const login = loginFor(service.spec.Container, logins);
   const known = loginTable.get(transaction, service.id) ?? [];
   if (login === undefined || known.some((one) => deepEqual(one, login))) return;
   loginTable.put(transaction, service.id, [
@@ -79,9 +79,9 @@ export function shareLogin(
 
 /** Returns the login for the image of a service or a task. */
 export function loginFor(
-  { Command: { Image } }: ServiceSpec["Sandbox"],
-  logins: readonly Login[],
-): Login | undefined {
+  { Command: { Image } }: ServiceSpec["Container"],
+  logins: readonly AuthConfig[],
+): AuthConfig | undefined {
   return Image === undefined
     ? undefined
     : logins.find(({ Registry }) => Registry === parseImageName(Image).registry);
@@ -97,9 +97,9 @@ export function secretOfTask(reader: StoreReader, node: Id, task: Id, secret: Id
 }
 
 /** Returns the login for a task's image, for the task's node. Throws TASK_NOT_FOUND. */
-export function loginOfTask(reader: StoreReader, node: Id, task: Id): Login | undefined {
-  const { service, sandbox } = templateToStart(reader, node, task);
-  return loginFor(sandbox, loginTable.get(reader, service) ?? []);
+export function loginOfTask(reader: StoreReader, node: Id, task: Id): AuthConfig | undefined {
+  const { service, container } = templateToStart(reader, node, task);
+  return loginFor(container, loginTable.get(reader, service) ?? []);
 }
 
 /** A node that was drained, or whose task has ended, has no more right to the task's secrets. */

@@ -25,8 +25,8 @@ export function serviceWarnings(reader: StoreReader, service: ServiceRecord): st
   ];
 }
 
-function overlappingWriters({ Name, Sandbox, Update }: ServiceSpec): readonly string[] {
-  const sources = Sandbox.Command.Mounts.filter(mayPersistWrites).map(({ Source }) => Source);
+function overlappingWriters({ Name, Container, Update }: ServiceSpec): readonly string[] {
+  const sources = Container.Command.Mounts.filter(mayPersistWrites).map(({ Source }) => Source);
   if (Update.Order !== "start-first" || sources.length === 0) return [];
   return [
     `with start-first, two tasks of service ${Name} write to ${sources.join(", ")} at the same time, which corrupts most databases. Use stop-first unless the application supports this`,
@@ -35,8 +35,8 @@ function overlappingWriters({ Name, Sandbox, Update }: ServiceSpec): readonly st
 
 /** Docker knows nothing of weft's services, and neither does the discovery socket of a worker. */
 function blindSockets(reader: StoreReader, service: ServiceRecord): readonly string[] {
-  const { Name, Sandbox } = service.spec;
-  const sources = Sandbox.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
+  const { Name, Container } = service.spec;
+  const sources = Container.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
   if (sources.some(isDockerSocket))
     return [
       `service ${Name} mounts Docker's socket, which only nodes with Docker have, and which tells nothing of weft's services: if it runs Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultFolders.run)} in its place`,
@@ -49,7 +49,7 @@ function blindSockets(reader: StoreReader, service: ServiceRecord): readonly str
   ];
 }
 
-function unusedLogDriver({ Name, Sandbox: { LogConfig } }: ServiceSpec): readonly string[] {
+function unusedLogDriver({ Name, Container: { LogConfig } }: ServiceSpec): readonly string[] {
   if (["json-file", "local", undefined].includes(LogConfig.Driver)) return [];
   return [
     `service ${Name} has the log driver ${LogConfig.Driver} only on nodes with Docker or Podman: other nodes keep its output for weft service logs`,
@@ -60,7 +60,7 @@ function unusedLogDriver({ Name, Sandbox: { LogConfig } }: ServiceSpec): readonl
 function narrowNetworks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   return virtualTable.list(reader, id).flatMap((virtual) => {
     const network = networkTable.get(reader, virtual.network);
-    if (network === undefined || !spec.Sandbox.Networks.some(({ Network }) => Network === network.name))
+    if (network === undefined || !spec.Container.Networks.some(({ Network }) => Network === network.name))
       return [];
     const ipv6 = network.subnets.some(({ family }) => family === 6);
     const problem = mtuProblemIn(reader, { ...network, ipv6 });
@@ -120,11 +120,11 @@ function namesOfOtherStacks(reader: StoreReader, { id, spec }: ServiceRecord): r
 }
 
 /** Tasks that wait for each other under the name of the ready ones would wait for ever. */
-function unreadyPeers({ Name, Sandbox, Health, Ports }: ServiceSpec): readonly string[] {
-  const { Image, Args, Env } = Sandbox.Command;
+function unreadyPeers({ Name, Container, Health, Ports }: ServiceSpec): readonly string[] {
+  const { Image, Args, Env } = Container.Command;
   if (!Health?.Args?.length && Ports.length === 0 && Image === undefined) return []; // an image may have a health check
   const words = [...Args, ...Env].flatMap((text) => text.toLowerCase().match(/[\w.-]+/g) ?? []);
-  return [Name, ...Sandbox.Networks.flatMap(({ Aliases = [] }) => Aliases)]
+  return [Name, ...Container.Networks.flatMap(({ Aliases = [] }) => Aliases)]
     .filter((name, at, names) => names.indexOf(name) === at)
     .filter((name) => words.some((word) => `${word}.`.startsWith(`tasks.${name.toLowerCase()}.`)))
     .map(

@@ -1,4 +1,4 @@
-import type { Login, ServiceSpec, StackChange } from "../../api/index.ts";
+import type { AuthConfig, ServiceSpec, StackChange } from "../../api/index.ts";
 import {
   addNetwork,
   type LeaderJob,
@@ -31,7 +31,7 @@ import {
 } from "../records.ts";
 import { bindingTable, type Claims, claimTable, putClaims } from "../storage.ts";
 import { Orchestrator } from "./orchestrator.ts";
-import { deleteService, putService, rollBackService, type ServiceParts } from "./put-service.ts";
+import { deleteService, putService, rollbackService, type ServiceParts } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
 import { forgetUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
@@ -108,7 +108,7 @@ export class Services {
   /** Creates a service. Its tasks start soon after, and may pull with one of `logins`. Throws the errors of {@link putService}. */
   create(
     spec: ServiceSpec,
-    logins: readonly Login[] = [],
+    logins: readonly AuthConfig[] = [],
     claims: Claims = new Map(),
   ): Promise<ServiceRecord> {
     return this.#change((transaction) => {
@@ -128,7 +128,7 @@ export class Services {
     reference: string,
     spec: ServiceSpec,
     version: number,
-    logins: readonly Login[] = [],
+    logins: readonly AuthConfig[] = [],
     claims: Claims = new Map(),
   ): Promise<ServiceRecord> {
     return this.#change((transaction) => {
@@ -146,10 +146,10 @@ export class Services {
     });
   }
 
-  /** Gives a service its former configuration. Throws SERVICE_NOT_FOUND, and the errors of {@link rollBackService}. */
+  /** Gives a service its former configuration. Throws SERVICE_NOT_FOUND, and the errors of {@link rollbackService}. */
   rollBack(reference: string): Promise<ServiceRecord> {
     return this.#change((transaction) => {
-      const service = rollBackService(transaction, this.#parts, findIn(transaction, reference));
+      const service = rollbackService(transaction, this.#parts, findIn(transaction, reference));
       checkVolumePlacement(transaction, service);
       return service;
     });
@@ -207,10 +207,10 @@ export class Services {
 
   /** Returns parts whose new networks do not hide the machines that these services name. The nodes tell of them only when tasks run. */
   #partsFor(specs: readonly ServiceSpec[]): ServiceParts {
-    const machines = specs.flatMap(({ Sandbox }) => machinesIn(Sandbox));
+    const machines = specs.flatMap(({ Container }) => machinesIn(Container));
     return {
       ...this.#parts,
-      chosenAddresses: specs.flatMap((spec) => [...fixedVips(spec), ...taskAddresses(spec.Sandbox)]),
+      chosenAddresses: specs.flatMap((spec) => [...fixedVips(spec), ...taskAddresses(spec.Container)]),
       createNetwork: (transaction, request) =>
         this.#parts.createNetwork(transaction, { ...request, machines }),
     };

@@ -99,9 +99,9 @@ export function rejectUnstarted(slot: Slot): void {
 }
 
 /** Returns how long a task's health check may keep it from running, in ms. */
-function healthCheckMs({ status: { state } }: TaskRecord, { health, sandbox }: TaskTemplate): number {
+function healthCheckMs({ status: { state } }: TaskRecord, { health, container }: TaskTemplate): number {
   const check = wholeCheck(health);
-  if (sandbox.Command.Image === undefined || health?.Args?.length === 0)
+  if (container.Command.Image === undefined || health?.Args?.length === 0)
     return check === undefined
       ? 0
       : (check.StartPeriod + (check.Interval + check.Timeout) * check.Retries) * 1000;
@@ -114,7 +114,7 @@ export function endUnstopped(slot: Slot): void {
   for (const task of slot.tasks) {
     if (task.node === undefined || task.spec.desiredState === "running" || hasEnded(task)) continue;
     const stopAsked = cluster.isReady(task.node) ? (task.status.stopAsked ?? cluster.now) : undefined;
-    const { StopTimeout } = cluster.templateOf(task).sandbox;
+    const { StopTimeout } = cluster.templateOf(task).container;
     const due = (stopAsked ?? Number.POSITIVE_INFINITY) + StopTimeout * 1000 + stoppingMs;
     slot.lookAgainAt(due);
     if (task.status.state === "assigned") slot.lookAgainAt(task.status.changed + cluster.assignedMs); // see isIgnored()

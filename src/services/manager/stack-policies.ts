@@ -28,7 +28,7 @@ export function otherPolicies(
   return own.map(({ policy }) => policy.name).filter((name) => !kept.some((policy) => policy.name === name));
 }
 
-/** Creates or changes a stack's policies. Its networks have to exist. Those that it calls removed still hold: see prunePolicies(). Throws POLICY_REFUSED. */
+/** Creates or changes a stack's policies. Its networks have to exist. Those that it calls removed still hold: see prunePolicies(). Throws POLICY_REJECTED. */
 export function putStackPolicies(
   transaction: Transaction,
   {
@@ -92,7 +92,7 @@ function withTasks(survey: Survey, stack: string, services: readonly ServiceSpec
   const others = survey.containers.filter(
     ({ labels }) => !selectors.some((selector) => selects(selector, labels)),
   );
-  const tasks = services.flatMap(({ Name: name, Sandbox: { Networks, Labels } }) =>
+  const tasks = services.flatMap(({ Name: name, Container: { Networks, Labels } }) =>
     Networks.map(({ Network: network }) => ({
       network,
       name,

@@ -8,7 +8,7 @@ import { type ServiceRecord, shortServiceId, type TaskTemplate } from "../record
 
 /** Returns the part of a configuration whose change replaces the tasks. */
 export function taskSettings({
-  Sandbox,
+  Container,
   Ports,
   Secrets,
   Configs,
@@ -22,7 +22,7 @@ export function taskSettings({
   const ports = Ports.filter(({ Mode }) => Mode === "host");
   const boundPorts = ports.filter(({ HostAddress }) => HostAddress !== undefined);
   return {
-    sandbox: { ...Sandbox, Networks: Sandbox.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
+    container: { ...Container, Networks: Container.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
     ports: ports.filter(({ HostAddress }) => HostAddress === undefined),
     ...(boundPorts.length > 0 && { boundPorts }),
     constraints: Constraints,
@@ -34,7 +34,8 @@ export function taskSettings({
 
 /** Returns the template of a service's new tasks. `networks` has to include the service's networks. */
 export function templateOf({ id, spec }: ServiceRecord, networks: readonly ClusterNetwork[]): TaskTemplate {
-  const isUsed = ({ name }: ClusterNetwork) => spec.Sandbox.Networks.some(({ Network }) => Network === name);
+  const isUsed = ({ name }: ClusterNetwork) =>
+    spec.Container.Networks.some(({ Network }) => Network === name);
   const content = {
     ...taskSettings(spec),
     service: id,

@@ -1,4 +1,4 @@
-import type { TaskSandbox } from "../../api/index.ts";
+import type { TaskContainer } from "../../api/index.ts";
 import { hasMeshPorts } from "../../balancer/index.ts";
 import { type ClusterNetwork, freeAll, networkTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
@@ -19,18 +19,18 @@ export function usedNetworks(
   networks: readonly ClusterNetwork[],
   index: TaskIndex,
   { id, spec, update, previous }: ServiceRecord,
-  unindexed: readonly TaskSandbox[] = [],
+  unindexed: readonly TaskContainer[] = [],
 ): readonly UsedNetwork[] {
-  const sandboxes = [
-    spec.Sandbox,
+  const containers = [
+    spec.Container,
     ...unindexed,
     // While an update is paused, tasks restart with the previous configuration.
-    ...(update?.state === "paused" && previous ? [previous.spec.Sandbox] : []),
-    ...index.templatesOf(id, { onlyLive: true }).map(({ sandbox }) => sandbox),
+    ...(update?.state === "paused" && previous ? [previous.spec.Container] : []),
+    ...index.templatesOf(id, { onlyLive: true }).map(({ container }) => container),
   ];
-  const names = new Set(sandboxes.flatMap(({ Networks }) => Networks.map(({ Network }) => Network)));
+  const names = new Set(containers.flatMap(({ Networks }) => Networks.map(({ Network }) => Network)));
   const used = networks.filter(({ name }) => names.has(name));
-  const gateways = new Set(sandboxes.map((sandbox) => gatewayNetworkOf(sandbox, used)));
+  const gateways = new Set(containers.map((container) => gatewayNetworkOf(container, used)));
   return used.map((network) => ({
     network,
     hasMesh: gateways.has(network) && network.driver === "overlay",

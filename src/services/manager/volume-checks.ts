@@ -68,12 +68,12 @@ export function refuseUncheckedNodes(reader: StoreReader, service: ServiceRecord
  * stack's files but keep running, so both would write to the same data.
  */
 export function refuseRenamedWriter(
-  { Name, Sandbox }: ServiceSpec,
+  { Name, Container }: ServiceSpec,
   leftovers: readonly ServiceRecord[],
 ): void {
   for (const { spec } of leftovers.filter((service) => service.spec.Replicas > 0))
-    for (const { Source } of spec.Sandbox.Command.Mounts.filter(mayPersistWrites))
-      if (Sandbox.Command.Mounts.some((mount) => !mount.ReadOnly && mount.Source === Source))
+    for (const { Source } of spec.Container.Command.Mounts.filter(mayPersistWrites))
+      if (Container.Command.Mounts.some((mount) => !mount.ReadOnly && mount.Source === Source))
         throw new WeftError(
           "VOLUME_CONFLICT",
           `service ${spec.Name} is not in the Compose file, but still writes to ${Source}. If ${Name} replaces it, deploy with --prune. Otherwise, include both services`,

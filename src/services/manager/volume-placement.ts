@@ -208,5 +208,5 @@ export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Bindi
 
 /** Returns a service with the mounts of one of its tasks, which may be from an earlier version. */
 function serviceAsOf({ cluster, service }: ServiceSlot, task: TaskRecord): ServiceRecord {
-  return { ...service, spec: { ...service.spec, Sandbox: cluster.templateOf(task).sandbox } };
+  return { ...service, spec: { ...service.spec, Container: cluster.templateOf(task).container } };
 }

@@ -11,7 +11,7 @@ import {
   type UpdateProgress,
 } from "../records.ts";
 import { bindingKey, bindingTable } from "../storage.ts";
-import { rollBackService, type ServiceParts } from "./put-service.ts";
+import { rollbackService, type ServiceParts } from "./put-service.ts";
 import type { Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { leaveUnusedNetworks } from "./used-networks.ts";
@@ -44,9 +44,9 @@ function writeUpdate(transaction: Transaction, parts: ServiceParts, id: Id, upda
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;
   // The same decision may have restarted the failed task, so its networks must survive a rollback until the next decision.
-  const rollbackParts = { ...parts, unindexedSandboxes: [service.spec.Sandbox] };
+  const rollbackParts = { ...parts, unindexedContainers: [service.spec.Container] };
   try {
-    if (update.state === "rolling-back") rollBackService(transaction, rollbackParts, service, update);
+    if (update.state === "rolling-back") rollbackService(transaction, rollbackParts, service, update);
     else serviceTable.put(transaction, id, { ...service, update });
   } catch (error) {
     if (!(error instanceof WeftError)) throw error;

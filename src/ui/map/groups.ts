@@ -35,7 +35,7 @@ function groupFor(
   hasSeveralNodes: boolean,
 ): Group {
   const special = (kind: Group["kind"], title: string) => ({ id: kind, kind, title, items: [] });
-  if (item.kind === "outside")
+  if (item.kind === "external")
     return item.id === outsideClients ? special("clients", "from outside") : special("servers", "to outside");
   if (by === "node") {
     if (item.node === undefined) return special("node", "on no known node");

@@ -3,9 +3,9 @@ import { itemId } from "../fabric.ts";
 import { type Graph, type Line, lineId } from "./graph.ts";
 
 /** Returns the ids of the items at which a hop may be, the most exact first. */
-export function itemsAt({ Node, Place }: TraceHop): readonly string[] {
+export function itemsAt({ Node, Namespace }: TraceHop): readonly string[] {
   const node = itemId("node", Node);
-  return Place === Node ? [node] : [itemId("container", Place, Node), node];
+  return Namespace === Node ? [node] : [itemId("container", Namespace, Node), node];
 }
 
 /** The hops of a trace on the map. */

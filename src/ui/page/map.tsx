@@ -34,7 +34,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
   const selected = new Set(graph.cards.filter((card) => itemsOn(card).some(isChosen)).map(({ id }) => id));
   // The way of a probe that was answered ends at its target, and not back at its start.
   const way = wayOf(
-    tracer.hops.filter(({ Way }) => Way === "there" || !tracer.result?.Reachable),
+    tracer.hops.filter(({ Direction }) => Direction === "forward" || !tracer.result?.Reachable),
     graph,
   );
   const lines = mainLines(graph.lines, selected);

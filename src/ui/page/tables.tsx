@@ -93,14 +93,14 @@ function Flows({ fabric, selected, matches, onChoose }: TablesProps) {
 function NodePairs({ fabric }: TablesProps) {
   return (
     <Table
-      header={["From", "To", "Round\u00a0trip", "MTU", "Way", "Problems"]}
+      header={["From", "To", "Round\u00a0trip", "MTU", "Path", "Problems"]}
       items={fabric.pings.toSorted((a, b) => Math.sign(b.Problems.length) - Math.sign(a.Problems.length))}
-      cellsOf={({ From, To, RoundTripMs, MTU, Way = "direct", Problems }) => [
+      cellsOf={({ From, To, RoundTripMs, MTU, Path = "direct", Problems }) => [
         From,
         To,
         RoundTripMs === undefined ? "unknown" : `${RoundTripMs.toFixed(1)} ms`,
         MTU ?? "unknown",
-        Way,
+        Path,
         Problems.length > 0 && (
           <span key="problems">
             <Icon name="problem" /> {Problems.map(({ Message }) => Message).join("; ")}

@@ -41,8 +41,8 @@ export function TracePanel({ tracer }: { readonly tracer: Tracer }) {
       <div role="status">
         <Progress tracer={tracer} />
       </div>
-      <Hops title="The probe" hops={hops.filter(({ Way }) => Way === "there")} />
-      <Hops title="The answer" hops={hops.filter(({ Way }) => Way === "back")} />
+      <Hops title="The probe" hops={hops.filter(({ Direction }) => Direction === "forward")} />
+      <Hops title="The answer" hops={hops.filter(({ Direction }) => Direction === "return")} />
     </section>
   );
 }
@@ -61,7 +61,7 @@ function Progress({ tracer: { form, answer, result } }: { readonly tracer: Trace
   );
 }
 
-function Verdict({ trace: { Reachable, Verdict, Advice, AlsoFound } }: { readonly trace: Trace }) {
+function Verdict({ trace: { Reachable, Verdict, Advice, OtherFindings } }: { readonly trace: Trace }) {
   const level = Reachable ? "ok" : "problem";
   return (
     <article class={`finding ${level}`}>
@@ -69,7 +69,7 @@ function Verdict({ trace: { Reachable, Verdict, Advice, AlsoFound } }: { readonl
         <Icon name={level} /> {Verdict}
       </h3>
       {Advice !== "" && <p>{Advice}</p>}
-      {AlsoFound.map((text) => (
+      {OtherFindings.map((text) => (
         <p key={text}>Also found: {text}</p>
       ))}
     </article>
@@ -81,10 +81,10 @@ function Hops({ title, hops }: { readonly title: string; readonly hops: readonly
     <>
       <h3>{title}</h3>
       <ol class="hops">
-        {hops.map(({ Node, Place, Step, Text }, at) => (
+        {hops.map(({ Node, Namespace, Step, Text }, at) => (
           <li key={at} class={["dropped", "lost", "not seen"].includes(Step) ? "failed" : ""}>
             <strong>
-              {Place === Node ? Place : shortTaskName(Place)}: {Step}
+              {Namespace === Node ? Namespace : shortTaskName(Namespace)}: {Step}
             </strong>{" "}
             {Text}
           </li>

@@ -10,7 +10,7 @@ export interface UiParts {
   readonly random: Random;
 }
 
-/** Sends requests, and ends them when `signal` fires. Throws as the client does, and ANSWER_LOST after `withinMs`. */
+/** Sends requests, and ends them when `signal` fires. Throws as the client does, and RESPONSE_LOST after `withinMs`. */
 export async function askDaemon<T extends object>(
   { daemon, clock }: UiParts,
   { withinMs, signal }: { readonly withinMs: number; readonly signal: AbortSignal },
@@ -24,7 +24,7 @@ export async function askDaemon<T extends object>(
   try {
     const answer = await within(clock, withinMs, ask(new WeftClient({ ...daemon(), signal: done.signal })));
     if (answer !== undefined) return answer;
-    throw new WeftError("ANSWER_LOST", `the daemon has not answered for ${withinMs / 1000} s: see its log`);
+    throw new WeftError("RESPONSE_LOST", `the daemon has not answered for ${withinMs / 1000} s: see its log`);
   } finally {
     signal.removeEventListener("abort", end);
     end();

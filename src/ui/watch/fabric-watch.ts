@@ -43,10 +43,10 @@ export class FabricWatch {
     const reports = this.#reports;
     if (reports === undefined) return { ...emptyFabric, outage };
     const { records } = reports;
-    const { sandboxes, flows, pings, checks, events } = reports.latest;
+    const { containers, flows, pings, checks, events } = reports.latest;
     const { items, traffic, gaps } = trafficOf(
       flows.list(),
-      itemsOf(records, sandboxes),
+      itemsOf(records, containers),
       records.scope !== "node",
     );
     const policies = groupBy(
@@ -57,7 +57,7 @@ export class FabricWatch {
       host: records.info.Name,
       items,
       traffic,
-      problems: problemsOf(records, pings, checks, sandboxes),
+      problems: problemsOf(records, pings, checks, containers),
       pings,
       events: events.toSorted((a, b) => Date.parse(b.Time) - Date.parse(a.Time)),
       policies: Array.from(policies, ([network, all]) => ({ network, names: all.map(({ Name }) => Name) })),

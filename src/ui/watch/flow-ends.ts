@@ -10,7 +10,7 @@ import type { Records } from "./records.ts";
 export function withKnownEnds(report: FlowReport, { nodes, networks }: Records): FlowReport {
   const known = (end: FlowEnd, { Network }: FlowEnd): FlowEnd => {
     const { Kind, Address } = end;
-    if (Kind !== "outside" || Address === "") return end;
+    if (Kind !== "external" || Address === "") return end;
     const node = nodes.find((one) => one.Address === Address || one.DataAddress === Address);
     if (node !== undefined) return { Kind: "node", Name: nodeName(node), Address };
     const overlay = networks.find(({ Name, Driver }) => Name === Network && Driver === "overlay");

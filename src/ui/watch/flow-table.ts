@@ -43,7 +43,7 @@ export class FlowTable {
     if (flow.Outdated) return true;
     const now = this.#clock.monotonic();
     // Strangers choose their addresses, so they count as one client.
-    const client = flow.From.Kind === "outside" ? "outside" : keyOf(flow.From);
+    const client = flow.From.Kind === "external" ? "outside" : keyOf(flow.From);
     const key = `${keyOf(flow.To)} ${flow.Protocol} ${flow.Port} ${flow.Verdict}`;
     const entries = this.#clients.get(client) ?? new Map<string, Entry>();
     const known = entries.get(key);

@@ -1,4 +1,4 @@
-import type { Network, Node, NodeList, SandboxSummary, Service, Task } from "../../api/index.ts";
+import type { ContainerSummary, Network, Node, NodeList, Service, Task } from "../../api/index.ts";
 import { hasEnded, shortTaskName } from "../../api/status/index.ts";
 import { serviceLabel, shortId, taskLabel } from "../../core/index.ts";
 import { type Item, itemId } from "../fabric.ts";
@@ -9,13 +9,13 @@ import type { Records } from "./records.ts";
 type NetworkIdOf = (name: string, node?: string) => string;
 
 /** Returns the nodes, networks, services and containers, each once. */
-export function itemsOf(records: Records, lists: readonly NodeList<SandboxSummary>[]): readonly Item[] {
+export function itemsOf(records: Records, lists: readonly NodeList<ContainerSummary>[]): readonly Item[] {
   const { info, networks, nodes, services, tasks } = records;
   const global = new Set(networks.filter(({ Scope }) => Scope === "global").map(({ Name }) => Name));
   const networkIdOf: NetworkIdOf = (name, node) =>
     itemId("network", name, global.has(name) ? undefined : node);
 
-  const sandboxes = placedSandboxes(lists, tasks);
+  const containers = placedContainers(lists, tasks);
   const wantedTasks = tasks.filter(
     ({ DesiredState, State }) => DesiredState === "running" && State !== "complete",
   );
@@ -24,9 +24,9 @@ export function itemsOf(records: Records, lists: readonly NodeList<SandboxSummar
     ...(nodes.length === 0 ? [hostItem(info.Name)] : nodes.map(nodeItem)),
     ...networks.filter(({ ConfigOnly }) => !ConfigOnly).map((network) => networkItem(network, info.Name)),
     ...services.map((service) => serviceItem(service, wantedTasks, networkIdOf)),
-    ...sandboxes.map((placed) => containerItem(placed, networkIdOf)),
+    ...containers.map((placed) => containerItem(placed, networkIdOf)),
     ...wantedTasks.map((task) => taskItem(task, networkIdOf)),
-    ...sandboxes.flatMap(({ sandbox, node }) => namedBy(sandbox, node, networkIdOf)),
+    ...containers.flatMap(({ container, node }) => namedBy(container, node, networkIdOf)),
   ];
   // The first item with an id knows the most.
   const items = new Map<string, Item>();
@@ -35,8 +35,8 @@ export function itemsOf(records: Records, lists: readonly NodeList<SandboxSummar
 }
 
 /** A sandbox with its node, and with its task if the daemon knows one. */
-interface PlacedSandbox {
-  readonly sandbox: SandboxSummary;
+interface PlacedContainer {
+  readonly container: ContainerSummary;
   readonly node: string;
   readonly task: Task | undefined;
   /** True if the sandbox is from the node's last answer before it fell silent. */
@@ -44,22 +44,22 @@ interface PlacedSandbox {
 }
 
 /** Leaves out the sandboxes of tasks that have ended. The manager knows that sooner, and also while the node is silent. */
-function placedSandboxes(
-  lists: readonly NodeList<SandboxSummary>[],
+function placedContainers(
+  lists: readonly NodeList<ContainerSummary>[],
   tasks: readonly Task[],
-): readonly PlacedSandbox[] {
+): readonly PlacedContainer[] {
   const taskAt = new Map(tasks.map((task) => [`${task.Name}@${task.Node}`, task]));
   return lists
     .flatMap(({ Node: node, Items, Failure }) =>
-      Items.map((sandbox) => ({
-        sandbox,
+      Items.map((container) => ({
+        container,
         node,
-        task: taskAt.get(`${sandbox.Name}@${node}`),
+        task: taskAt.get(`${container.Name}@${node}`),
         isOld: Failure !== undefined,
       })),
     )
-    .filter(({ sandbox, task, isOld }) =>
-      task === undefined ? !(isOld && serviceOf(sandbox) !== undefined) : !hasEnded(task),
+    .filter(({ container, task, isOld }) =>
+      task === undefined ? !(isOld && serviceOf(container) !== undefined) : !hasEnded(task),
     );
 }
 
@@ -67,14 +67,14 @@ function placedSandboxes(
 function serviceOf({
   Name,
   Labels: { [serviceLabel]: service, [taskLabel]: task = "" },
-}: SandboxSummary): string | undefined {
+}: ContainerSummary): string | undefined {
   return Name.startsWith(`${service}.`) && task.length >= 12 && Name.endsWith(`.${shortId(task)}`)
     ? service
     : undefined;
 }
 
 /** Each network becomes an item, and a lying node could name any number. */
-function networksOf({ Networks }: SandboxSummary): readonly string[] {
+function networksOf({ Networks }: ContainerSummary): readonly string[] {
   return Networks.slice(0, 100);
 }
 
@@ -132,7 +132,7 @@ function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: Netw
     networks: networks.map((name) => networkIdOf(name)),
     addresses: Object.values(VirtualIPs).flat(),
     details: detailsOf({
-      Image: imageName(Spec.Sandbox.Command.Image),
+      Image: imageName(Spec.Container.Command.Image),
       Mode: Spec.Mode,
       Ports: Spec.Ports.map(({ Published, Target, Protocol }) => `${Published}->${Target}/${Protocol}`).join(
         "\n",
@@ -145,9 +145,9 @@ function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: Netw
   };
 }
 
-function containerItem({ sandbox, node, task, isOld }: PlacedSandbox, networkIdOf: NetworkIdOf): Item {
-  const { Name, Engine, State, Status, Image, Ports, Labels } = sandbox;
-  const service = task?.Service ?? serviceOf(sandbox);
+function containerItem({ container, node, task, isOld }: PlacedContainer, networkIdOf: NetworkIdOf): Item {
+  const { Name, Engine, State, Status, Image, Ports, Labels } = container;
+  const service = task?.Service ?? serviceOf(container);
   // weft does not run the command of an engine's container, so its own state says nothing.
   const state = task?.State ?? (Engine === undefined ? State : "running");
   return {
@@ -156,8 +156,8 @@ function containerItem({ sandbox, node, task, isOld }: PlacedSandbox, networkIdO
     state: isOld ? "its node is silent" : state,
     engine: Engine ?? "weft",
     isWaiting: state !== "running" && state !== "created",
-    networks: networksOf(sandbox).map((name) => networkIdOf(name, node)),
-    addresses: sandbox.IPAddresses,
+    networks: networksOf(container).map((name) => networkIdOf(name, node)),
+    addresses: container.IPAddresses,
     details: detailsOf({
       Status: Engine === undefined && !isOld ? Status : undefined,
       Message: task?.Message,
@@ -189,12 +189,12 @@ function taskItem(
 }
 
 /** Only containers tell of the local networks of other nodes, and on a worker of the services. */
-function namedBy(sandbox: SandboxSummary, node: string, networkIdOf: NetworkIdOf): readonly Item[] {
-  const networks = networksOf(sandbox).map((name) => ({
+function namedBy(container: ContainerSummary, node: string, networkIdOf: NetworkIdOf): readonly Item[] {
+  const networks = networksOf(container).map((name) => ({
     ...plainItem("network", name, node),
     id: networkIdOf(name, node),
   }));
-  const service = serviceOf(sandbox);
+  const service = serviceOf(container);
   if (service === undefined) return networks;
   return [
     ...networks,

@@ -1,5 +1,5 @@
 import { WeftClient } from "../../api/client/index.ts";
-import type { Event, Finding, FlowReport, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
+import type { ContainerSummary, Event, Finding, FlowReport, NodeList, NodePing } from "../../api/index.ts";
 import { type Job, type Jobs, messageOf } from "../../core/index.ts";
 import { askDaemon, type UiParts } from "./ask-daemon.ts";
 import { ClusterFlows } from "./cluster-flows.ts";
@@ -8,7 +8,7 @@ import type { Records } from "./records.ts";
 
 /** What the nodes have said last. */
 interface Latest {
-  readonly sandboxes: readonly NodeList<SandboxSummary>[];
+  readonly containers: readonly NodeList<ContainerSummary>[];
   readonly checks: readonly NodeList<Finding>[];
   readonly pings: readonly NodePing[];
   readonly flows: ClusterFlows;
@@ -33,7 +33,7 @@ interface Pace {
 }
 
 const paces = {
-  containers: { everyMs: 15_000, after: ["sandbox", "network", "node"], leastMs: 500 },
+  containers: { everyMs: 15_000, after: ["container", "network", "node"], leastMs: 500 },
   probes: { everyMs: 15_000, after: ["node"], leastMs: 2000 },
   checks: { everyMs: 60_000, after: ["node", "host"], leastMs: 5000 },
   flows: { everyMs: 30_000, after: ["policy", "node"], leastMs: 1000 },
@@ -64,7 +64,7 @@ export class NodeReports {
     this.#init = init;
     this.#jobs = jobs.group(this.#closed.signal);
     this.#latest = init.earlier ?? {
-      sandboxes: [],
+      containers: [],
       checks: [],
       pings: [],
       flows: new ClusterFlows(parts.clock),
@@ -78,10 +78,10 @@ export class NodeReports {
     this.#follow("new flows", (client) => flows.follow(this.#flows(client, true)));
     this.#poll("flows", (client) => flows.renew(this.#flows(client, false)).then(() => ({ flows })));
     this.#poll("containers", async (client) => ({
-      sandboxes:
+      containers:
         scope === "cluster"
-          ? this.#withSilentNodes(await client.clusterSandboxes())
-          : own(await client.sandboxes()),
+          ? this.#withSilentNodes(await client.clusterContainers())
+          : own(await client.containers()),
     }));
     this.#poll("probes", async (client) => ({ pings: scope === "host" ? [] : await client.pingNodes() }));
     this.#poll("checks", async (client) => ({
@@ -110,7 +110,7 @@ export class NodeReports {
         : []),
       ...Array.from(this.#unanswered, ({ name }) => `the ${name} have not arrived yet`),
       ...this.#jobs.failing().map(({ name, error }) => `cannot read the ${name}: ${messageOf(error)}`),
-      ...failures("containers", this.#latest.sandboxes),
+      ...failures("containers", this.#latest.containers),
       ...failures("checks", this.#latest.checks),
       ...this.#latest.flows.gaps(),
     ];
@@ -174,9 +174,9 @@ export class NodeReports {
   }
 
   /** A silent daemon does not mean dead containers, so its last list stays. */
-  #withSilentNodes(lists: Latest["sandboxes"]): Latest["sandboxes"] {
+  #withSilentNodes(lists: Latest["containers"]): Latest["containers"] {
     return lists.map((list) => {
-      const last = this.#latest.sandboxes.find(({ Node }) => Node === list.Node);
+      const last = this.#latest.containers.find(({ Node }) => Node === list.Node);
       return list.Failure === undefined || last === undefined ? list : { ...list, Items: last.Items };
     });
   }

@@ -1,4 +1,4 @@
-import type { Finding, NodeList, NodePing, SandboxSummary } from "../../api/index.ts";
+import type { ContainerSummary, Finding, NodeList, NodePing } from "../../api/index.ts";
 import { checkOf, nodeFinding, serviceFindings } from "../../api/status/index.ts";
 import { groupBy } from "../../core/index.ts";
 import { itemId, type Problem } from "../fabric.ts";
@@ -13,7 +13,7 @@ export function problemsOf(
   { info, nodes, services }: Records,
   pings: readonly NodePing[],
   checks: readonly NodeList<Finding>[],
-  sandboxes: readonly NodeList<SandboxSummary>[] = [],
+  containers: readonly NodeList<ContainerSummary>[] = [],
 ): readonly Problem[] {
   const ofNodes = nodes
     .filter(({ Status }) => Status !== "ready")
@@ -36,7 +36,7 @@ export function problemsOf(
     })),
   );
   const same = groupBy(
-    [...ofNodes, ...ofPairs, ...ofServices, ...sandboxes.flatMap(sickContainers), ...ofHosts],
+    [...ofNodes, ...ofPairs, ...ofServices, ...containers.flatMap(sickContainers), ...ofHosts],
     ({ Check, Found, Advice }) => JSON.stringify([Check, Found, Advice]),
   );
   return Array.from(same.values(), (all) => ({
@@ -52,7 +52,7 @@ function urgencyOf({ Level, Code, about }: Problem, host: string): number {
     : 0;
 }
 
-function sickContainers({ Node, Items, Failure }: NodeList<SandboxSummary>): readonly Problem[] {
+function sickContainers({ Node, Items, Failure }: NodeList<ContainerSummary>): readonly Problem[] {
   return Items.filter(
     ({ State, Health }) => Failure === undefined && (State === "restarting" || Health === "unhealthy"),
   ).map(({ Name, State }) => ({

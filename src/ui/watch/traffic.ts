@@ -25,9 +25,9 @@ export function trafficOf(
     const container =
       end.Kind === "container" ? findContainer(containers.get(end.Name) ?? [], end, flow.Node) : undefined;
     if (container !== undefined && !(crowded.has(flow.Node) && end.Service !== undefined)) return container;
-    const item = end === flow.From && end.Kind === "outside" ? clientsItem : itemNamedBy(end);
+    const item = end === flow.From && end.Kind === "external" ? clientsItem : itemNamedBy(end);
     // If the daemon sees all containers, then this one has ended.
-    if (!items.has(item.id) && (end.Kind === "outside" || (!seesAll && end.Name !== end.Address)))
+    if (!items.has(item.id) && (end.Kind === "external" || (!seesAll && end.Name !== end.Address)))
       strangers.set(item.id, item);
     return item;
   };
@@ -96,7 +96,7 @@ function mainRows(rows: readonly Row[]): readonly Traffic[] {
 }
 
 const clientsItem: Item = {
-  ...plainItem("outside", "outside clients"),
+  ...plainItem("external", "outside clients"),
   id: outsideClients,
   details: [["Addresses", "The table of flows names the last client of each port. weft flows lists all."]],
 };

@@ -111,46 +111,46 @@ describe("a client whose daemon", () => {
     [
       "closes without an answer",
       "",
-      "ANSWER_LOST",
+      "RESPONSE_LOST",
       "the connection to the daemon at SOCKET broke before it answered: the request may have been carried out or not",
     ],
-    ["closes within the headers", "HTTP/1.1 200 OK\r\nCont", "ANSWER_LOST", ""],
-    ["closes within the body", "HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{", "ANSWER_LOST", ""],
+    ["closes within the headers", "HTTP/1.1 200 OK\r\nCont", "RESPONSE_LOST", ""],
+    ["closes within the body", "HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{", "RESPONSE_LOST", ""],
     [
       "closes within the body of an error",
       "HTTP/1.1 404 Not Found\r\nContent-Length: 50\r\n\r\n{",
-      "ANSWER_LOST",
+      "RESPONSE_LOST",
       "",
     ],
-    ["does not answer with HTTP", "SSH-2.0-OpenSSH_9\r\n", "ANSWER_LOST", ""],
+    ["does not answer with HTTP", "SSH-2.0-OpenSSH_9\r\n", "RESPONSE_LOST", ""],
     [
       "does not answer with JSON",
       answerOf(200, "<html>"),
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       "the daemon's answer is not valid JSON",
     ],
     [
       "answers with an error status and no body",
       answerOf(502, "<html>"),
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       "the daemon answered with status 502, but without an error message",
     ],
     [
       "answers with an error status and an incomplete error",
       answerOf(500, '{"message":7}'),
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       "the daemon answered with status 500, but without an error message",
     ],
     [
       "answers with an error code of a later version",
       answerOf(400, '{"message":"no moon","code":"NO_MOON"}'),
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       "no moon",
     ],
     [
       "answers with an error code that is a property of every object",
       answerOf(400, '{"message":"no","code":"toString"}'),
-      "BAD_ANSWER",
+      "INVALID_RESPONSE",
       "no",
     ],
   ];
@@ -190,46 +190,46 @@ describe("a client", () => {
   });
 
   it("aborts all requests when its own signal fires", async () => {
-    const { service } = fakeService({ sandbox: () => new Promise(() => {}) });
+    const { service } = fakeService({ container: () => new Promise(() => {}) });
     await withServer(service, async ({ socketPath }) => {
       const signal = AbortSignal.timeout(20);
       const client = new WeftClient({ socketPath, signal });
-      await assert.rejects(client.sandbox("db"), { code: "ABORTED" });
-      await assert.rejects(client.sandbox("db"), { code: "ABORTED" });
+      await assert.rejects(client.container("db"), { code: "ABORTED" });
+      await assert.rejects(client.container("db"), { code: "ABORTED" });
     });
   });
 
   it("only plans changes if it is a PlanningClient", async () => {
     const plan = {
       Status: 201,
-      Answer: { Id: "4f", Warnings: [] },
+      Response: { Id: "4f", Warnings: [] },
       Steps: [{ Step: "create" as const, Object: "link weft0" }],
     };
     const { service, calls } = fakeService({ plan: async () => plan });
     await withServer(service, async ({ socketPath }) => {
       const client = new PlanningClient({ socketPath });
-      assert.deepEqual(await client.createNetwork({ Name: "web" }), plan.Answer);
-      await client.stopSandbox("db", { timeout: 0 });
+      assert.deepEqual(await client.createNetwork({ Name: "web" }), plan.Response);
+      await client.stopContainer("db", { timeout: 0 });
       assert.deepEqual(client.steps, [...plan.Steps, ...plan.Steps]);
     });
     assert.deepEqual(calls, [
       ["plan", { Method: "POST", Path: "/v1/networks", Body: { Name: "web" } }],
-      ["plan", { Method: "POST", Path: "/v1/sandboxes/db/stop?timeout=0" }],
+      ["plan", { Method: "POST", Path: "/v1/containers/db/stop?timeout=0" }],
     ]);
   });
 
   it("as a PlanningClient, sends questions and plans as they are, and throws a planned refusal", async () => {
-    const plan = { Status: 404, Answer: { code: "NETWORK_NOT_FOUND", message: "no web" }, Steps: [] };
+    const plan = { Status: 404, Response: { code: "NETWORK_NOT_FOUND", message: "no web" }, Steps: [] };
     const removal = { Method: "DELETE", Path: "/v1/networks/web" } as const;
     const { service, calls } = fakeService({ plan: async () => plan });
     await withServer(service, async ({ socketPath }) => {
       const client = new PlanningClient({ socketPath });
-      await client.sandbox("db");
+      await client.container("db");
       assert.deepEqual(await client.plan(removal), plan);
-      await assert.rejects(client.removeNetwork("web"), plan.Answer);
+      await assert.rejects(client.removeNetwork("web"), plan.Response);
     });
     assert.deepEqual(calls, [
-      ["sandbox", "db"],
+      ["container", "db"],
       ["plan", removal],
       ["plan", removal],
     ]);

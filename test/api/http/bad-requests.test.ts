@@ -61,40 +61,40 @@ const badRequests: readonly BadRequest[] = [
     ["POST", "/v1/networks", `{"Name":"web","Options":"${"x".repeat(100)}"}`],
     `Options: expected an object, not "${"x".repeat(59)}…`,
   ),
-  invalid(["POST", "/v1/networks/web/connect", "{}"], "Sandbox: missing; expected a string"),
+  invalid(["POST", "/v1/networks/web/connect", "{}"], "Container: missing; expected a string"),
   invalid(
-    ["POST", "/v1/networks/web/connect", '{"Sandbox":"db","GwPriority":1.5}'],
+    ["POST", "/v1/networks/web/connect", '{"Container":"db","GwPriority":1.5}'],
     "GwPriority: expected a whole number, not 1.5",
   ),
   invalid(
-    ["POST", "/v1/networks/web/disconnect", '{"Sandbox":"db","Force":1}'],
+    ["POST", "/v1/networks/web/disconnect", '{"Container":"db","Force":1}'],
     "Force: expected true or false, not 1",
   ),
   invalid(
-    ["POST", "/v1/sandboxes", '{"RestartPolicy":{"Name":"never"}}'],
+    ["POST", "/v1/containers", '{"RestartPolicy":{"Name":"never"}}'],
     'RestartPolicy.Name: expected "no" or "on-failure" or "always" or "unless-stopped", not "never"',
   ),
-  invalid(["POST", "/v1/sandboxes", '{"StopTimeout":-1}'], "StopTimeout: expected at least 0, not -1"),
+  invalid(["POST", "/v1/containers", '{"StopTimeout":-1}'], "StopTimeout: expected at least 0, not -1"),
   invalid(
-    ["POST", "/v1/sandboxes", '{"LogConfig":{"MaxFile":101}}'],
+    ["POST", "/v1/containers", '{"LogConfig":{"MaxFile":101}}'],
     "LogConfig.MaxFile: expected at most 100, not 101",
   ),
   invalid(
-    ["POST", "/v1/sandboxes", '{"Networks":[{"Network":"web"},{"Netwrk":"db"}]}'],
+    ["POST", "/v1/containers", '{"Networks":[{"Network":"web"},{"Netwrk":"db"}]}'],
     'Networks[1].Network: missing; expected a string; Networks[1]: unknown field "Netwrk"; known are Network, ' +
       "Aliases, Links, IPv4Address, IPv6Address, LinkLocalIPs, MacAddress, GwPriority, DriverOpts",
   ),
   invalid(
     [
       "POST",
-      "/v1/sandboxes",
+      "/v1/containers",
       '{"Dns":1,"DnsSearch":1,"DnsOptions":1,"ExtraHosts":1,"Ports":1,"ExposedPorts":1}',
     ],
     "Dns: expected a list, not 1; DnsSearch: expected a list, not 1; DnsOptions: expected a list, not 1; " +
       "ExtraHosts: expected a list, not 1; Ports: expected a list, not 1; and 1 more",
   ),
   invalid(
-    ["POST", "/v1/sandboxes", '{"Command":{"Args":["true"],"Memory":-1}}'],
+    ["POST", "/v1/containers", '{"Command":{"Args":["true"],"Memory":-1}}'],
     "Command.Memory: expected at least 0, not -1",
   ),
   invalid(
@@ -103,21 +103,21 @@ const badRequests: readonly BadRequest[] = [
   ),
   // Bodies for routes that accept none.
   invalid(
-    ["POST", "/v1/sandboxes/db/stop", '{"Timeout":3}'],
-    "body: POST /v1/sandboxes/{sandbox}/stop accepts no body",
+    ["POST", "/v1/containers/db/stop", '{"Timeout":3}'],
+    "body: POST /v1/containers/{container}/stop accepts no body",
   ),
   invalid(["GET", "/v1/networks", "{}"], "body: GET /v1/networks accepts no body"),
   invalid(["DELETE", "/v1/networks/web", "{}"], "body: DELETE /v1/networks/{network} accepts no body"),
   // Queries.
   invalid(["GET", "/v1/version?x"], 'query: unknown parameter "x"; none are allowed'),
   invalid(["DELETE", "/v1/networks/web?all=1"], 'query: unknown parameter "all"; known are force'),
-  invalid(["GET", "/v1/sandboxes?al=1"], 'query: unknown parameter "al"; known are all, filters'),
+  invalid(["GET", "/v1/containers?al=1"], 'query: unknown parameter "al"; known are all, filters'),
   invalid(
-    ["GET", "/v1/sandboxes?__proto__=1"],
+    ["GET", "/v1/containers?__proto__=1"],
     'query: unknown parameter "__proto__"; known are all, filters',
   ),
-  invalid(["GET", "/v1/sandboxes?all=yes"], 'all: expected true, 1, false or 0, not "yes"'),
-  invalid(["GET", "/v1/sandboxes?all=1&all=0"], "all: given more than once"),
+  invalid(["GET", "/v1/containers?all=yes"], 'all: expected true, 1, false or 0, not "yes"'),
+  invalid(["GET", "/v1/containers?all=1&all=0"], "all: given more than once"),
   ...["{", "[]", '{"driver":"bridge"}', '{"driver":[1]}', ""].map((filters) =>
     invalid(
       ["GET", `/v1/networks?filters=${encodeURIComponent(filters)}`],
@@ -126,15 +126,15 @@ const badRequests: readonly BadRequest[] = [
   ),
   ...["-1", "1.5", "3s", "", "+1", "1e3", "9999999999"].map((timeout) =>
     invalid(
-      ["POST", `/v1/sandboxes/db/stop?timeout=${encodeURIComponent(timeout)}`],
+      ["POST", `/v1/containers/db/stop?timeout=${encodeURIComponent(timeout)}`],
       `timeout: expected a whole number of at most 9 digits, not ${JSON.stringify(timeout)}`,
     ),
   ),
   invalid(
-    ["GET", "/v1/sandboxes/db/logs?tail=-5"],
+    ["GET", "/v1/containers/db/logs?tail=-5"],
     'tail: expected a whole number of at most 9 digits, or all, not "-5"',
   ),
-  invalid(["POST", "/v1/sandboxes/db/kill?signal="], 'signal: expected at least 1 character, not ""'),
+  invalid(["POST", "/v1/containers/db/kill?signal="], 'signal: expected at least 1 character, not ""'),
   // Paths, methods and content types.
   {
     request: ["GET", "/"],
@@ -211,7 +211,7 @@ describe("a bad request", () => {
 
   it("has the supported methods in the header Allow", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
-      const { headers } = await ask(socketPath, "PUT", "/v1/sandboxes/db");
+      const { headers } = await ask(socketPath, "PUT", "/v1/containers/db");
       assert.equal(headers.allow, "GET, DELETE");
       const head = await ask(socketPath, "HEAD", "/v1/events");
       assert.deepEqual([head.status, head.headers.allow], [405, "GET"]);

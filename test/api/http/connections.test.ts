@@ -220,12 +220,12 @@ describe("a client that disconnects", () => {
 
   it("stops a request that only waits", async () => {
     const { service } = fakeService({
-      waitSandbox: (_reference, { signal }) =>
+      waitContainer: (_reference, { signal }) =>
         new Promise((_resolve, reject) => signal.addEventListener("abort", () => reject(signal.reason))),
     });
     await withServer(service, async ({ socketPath, server, log }) => {
       const client = new WeftClient({ socketPath, signal: AbortSignal.timeout(20) });
-      await assert.rejects(client.waitSandbox("db"), { code: "ABORTED" });
+      await assert.rejects(client.waitContainer("db"), { code: "ABORTED" });
       while (server.connections > 0) await turn();
       await turn();
       assert.deepEqual(
@@ -270,10 +270,10 @@ describe("an error of the service", () => {
 
   it("that is a defect is answered as INTERNAL and logged with its cause, but without the request's body", async () => {
     const { service } = fakeService({
-      createSandbox: () => Promise.reject(new TypeError("x is not a function")),
+      createContainer: () => Promise.reject(new TypeError("x is not a function")),
     });
     await withServer(service, async ({ client, log }) => {
-      await assert.rejects(client.createSandbox({ Command: { Args: ["a"], Env: ["TOKEN=secret"] } }), {
+      await assert.rejects(client.createContainer({ Command: { Args: ["a"], Env: ["TOKEN=secret"] } }), {
         code: "INTERNAL",
         message: "internal error: x is not a function",
       });
@@ -284,14 +284,14 @@ describe("an error of the service", () => {
 
   it("with a value that JSON cannot represent is answered too", async () => {
     const { service } = fakeService({
-      drift: async () => [{ Drift: "changed", Object: "x", UsedBy: [], Wanted: 2n ** 70n }],
+      drift: async () => [{ Drift: "changed", Object: "x", UsedBy: [], Expected: 2n ** 70n }],
       removeNetwork: async () => {
         throw new WeftError("KERNEL", "no", { details: { handle: 7n } });
       },
     });
     await withServer(service, async ({ client }) => {
       assert.deepEqual(await client.drift(), [
-        { Drift: "changed", Object: "x", UsedBy: [], Wanted: "1180591620717411303424" },
+        { Drift: "changed", Object: "x", UsedBy: [], Expected: "1180591620717411303424" },
       ]);
       await assert.rejects(client.removeNetwork("web"), { code: "KERNEL", details: { handle: "7" } });
     });

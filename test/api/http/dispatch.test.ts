@@ -11,26 +11,26 @@ describe("a request in memory", () => {
     assert.deepEqual(
       await hostApplication.dispatch(service, {
         Method: "POST",
-        Path: "/v1/sandboxes?start=true",
+        Path: "/v1/containers?start=true",
         Body: { Name: "db" },
       }),
       {
         Status: 201,
-        Answer: { Id: "1f".repeat(32), Warnings: ["slow"] },
+        Response: { Id: "1f".repeat(32), Warnings: ["slow"] },
       },
     );
     assert.deepEqual(
-      await hostApplication.dispatch(service, { Method: "DELETE", Path: "/v1/sandboxes/a%2Fb?force=true" }),
+      await hostApplication.dispatch(service, { Method: "DELETE", Path: "/v1/containers/a%2Fb?force=true" }),
       {
         Status: 204,
-        Answer: null,
+        Response: null,
       },
     );
     assert.deepEqual(
       calls.map(([method, , options]) => [method, options]),
       [
-        ["createSandbox", { start: true }],
-        ["removeSandbox", { force: true }],
+        ["createContainer", { start: true }],
+        ["removeContainer", { force: true }],
       ],
     );
     assert.equal(calls[1]?.[1], "a/b");
@@ -42,7 +42,7 @@ describe("a request in memory", () => {
       await hostApplication.dispatch(service, { Method: "POST", Path: "/v1/networks", Body: { Name: 7 } }),
       {
         Status: 400,
-        Answer: {
+        Response: {
           code: "INVALID_REQUEST",
           message: "invalid request: Name: expected a string, not 7",
           details: { fields: { Name: "expected a string, not 7" } },
@@ -60,7 +60,7 @@ describe("a request in memory", () => {
       await hostApplication.dispatch(service, { Method: "DELETE", Path: "/v1/networks/web" }),
       {
         Status: 404,
-        Answer: { code: "NETWORK_NOT_FOUND", message: "network web not found" },
+        Response: { code: "NETWORK_NOT_FOUND", message: "network web not found" },
       },
     );
   });
@@ -70,8 +70,8 @@ describe("a request in memory", () => {
     for (const { operation, method, path } of routes) {
       if (method === "GET") continue;
       const request = { Method: method, Path: path.replace(/\{\w+\}/, "x") };
-      const { Answer } = await hostApplication.dispatch(fakeService().service, request);
-      if (!JSON.stringify(Answer).includes("cannot be planned")) planned.push(operation);
+      const { Response } = await hostApplication.dispatch(fakeService().service, request);
+      if (!JSON.stringify(Response).includes("cannot be planned")) planned.push(operation);
     }
     assert.deepEqual(planned, [
       "repair",
@@ -82,12 +82,12 @@ describe("a request in memory", () => {
       "disconnect",
       "exposeNetwork",
       "unexposeNetwork",
-      "createSandbox",
-      "removeSandbox",
-      "startSandbox",
-      "stopSandbox",
-      "killSandbox",
-      "restartSandbox",
+      "createContainer",
+      "removeContainer",
+      "startContainer",
+      "stopContainer",
+      "killContainer",
+      "restartContainer",
     ]);
   });
 
@@ -98,14 +98,14 @@ describe("a request in memory", () => {
       "POST /v1/plan cannot be planned: only changes of networks and sandboxes can",
     ],
     [
-      { Method: "POST", Path: "/v1/sandboxes/db/wait" },
+      { Method: "POST", Path: "/v1/containers/db/wait" },
       400,
-      "POST /v1/sandboxes/{sandbox}/wait cannot be planned: only changes of networks and sandboxes can",
+      "POST /v1/containers/{container}/wait cannot be planned: only changes of networks and sandboxes can",
     ],
     [
-      { Method: "POST", Path: "/v1/sandboxes/db/start", Body: {} },
+      { Method: "POST", Path: "/v1/containers/db/start", Body: {} },
       400,
-      "invalid request: body: POST /v1/sandboxes/{sandbox}/start accepts no body",
+      "invalid request: body: POST /v1/containers/{container}/start accepts no body",
     ],
     [{ Method: "POST", Path: "/v1/networks" }, 400, "invalid request: body: missing; expected an object"],
     [
@@ -124,8 +124,8 @@ describe("a request in memory", () => {
   for (const [request, status, message] of refused)
     it(`${request.Method} ${request.Path} is refused`, async () => {
       const { service, calls } = fakeService();
-      const { Status, Answer } = await hostApplication.dispatch(service, request);
-      assert.deepEqual([Status, (Answer as { message: string }).message], [status, message]); // an ErrorBody
+      const { Status, Response } = await hostApplication.dispatch(service, request);
+      assert.deepEqual([Status, (Response as { message: string }).message], [status, message]); // an ErrorBody
       assert.deepEqual(calls, []);
     });
 });

@@ -58,14 +58,14 @@ describe("the OpenAPI description", () => {
     const { schemas } = document.components as {
       schemas: Readonly<Record<string, { required?: string[]; additionalProperties?: boolean }>>;
     };
-    assert.equal(schemas.SandboxCreate?.additionalProperties, false);
-    assert.equal(schemas.SandboxCreate?.required, undefined);
-    assert.equal(schemas.SandboxCreateOutput?.additionalProperties, undefined);
-    assert.ok(schemas.SandboxCreateOutput?.required?.includes("StopTimeout"));
+    assert.equal(schemas.ContainerCreate?.additionalProperties, false);
+    assert.equal(schemas.ContainerCreate?.required, undefined);
+    assert.equal(schemas.ContainerCreateOutput?.additionalProperties, undefined);
+    assert.ok(schemas.ContainerCreateOutput?.required?.includes("StopTimeout"));
   });
 
   it("describes boolean parameters", () => {
-    assert.deepEqual(paths["/v1/sandboxes/{sandbox}"]?.delete?.parameters, [
+    assert.deepEqual(paths["/v1/containers/{container}"]?.delete?.parameters, [
       {
         name: "force",
         in: "query",

@@ -8,6 +8,13 @@ import {
   Cluster,
   ClusterKeys,
   ClusterMembership,
+  Container,
+  ContainerConsole,
+  ContainerCreate,
+  ContainerEndpoint,
+  ContainerProcess,
+  ContainerStats,
+  ContainerSummary,
   Created,
   DriftItem,
   Engine,
@@ -23,10 +30,10 @@ import {
   Network,
   NetworkConnect,
   Node,
+  NodeContainers,
   NodeEngines,
   NodeFindings,
   NodePing,
-  NodeSandboxes,
   NodeStats,
   OpenApiDocument,
   Plan,
@@ -36,13 +43,6 @@ import {
   PruneReport,
   PullProgress,
   RepairReport,
-  Sandbox,
-  SandboxConsole,
-  SandboxCreate,
-  SandboxEndpoint,
-  SandboxProcess,
-  SandboxStats,
-  SandboxSummary,
   Secret,
   Service,
   ServiceChange,
@@ -136,13 +136,13 @@ const cases: readonly Case[] = [
   },
   {
     operation: "connect",
-    ask: (client) => client.connect("web", { Sandbox: "db", Aliases: ["a"], GwPriority: -3 }),
-    call: ["connect", "web", { Sandbox: "db", Aliases: ["a"], GwPriority: -3 }],
+    ask: (client) => client.connect("web", { Container: "db", Aliases: ["a"], GwPriority: -3 }),
+    call: ["connect", "web", { Container: "db", Aliases: ["a"], GwPriority: -3 }],
   },
   {
     operation: "disconnect",
-    ask: (client) => client.disconnect("web", { Sandbox: "db" }),
-    call: ["disconnect", "web", { Sandbox: "db", Force: false }],
+    ask: (client) => client.disconnect("web", { Container: "db" }),
+    call: ["disconnect", "web", { Container: "db", Force: false }],
   },
   {
     operation: "exposeNetwork",
@@ -156,72 +156,85 @@ const cases: readonly Case[] = [
     call: ["unexposeNetwork", "web"],
   },
   {
-    operation: "createSandbox",
-    ask: (client) => client.createSandbox({ Name: "db", Command: { Args: ["a"] } }, { start: true }),
-    call: ["createSandbox", SandboxCreate.parse({ Name: "db", Command: { Args: ["a"] } }), { start: true }],
+    operation: "createContainer",
+    ask: (client) => client.createContainer({ Name: "db", Command: { Args: ["a"] } }, { start: true }),
+    call: [
+      "createContainer",
+      ContainerCreate.parse({ Name: "db", Command: { Args: ["a"] } }),
+      { start: true },
+    ],
     answer: Created,
   },
   {
-    operation: "sandboxes",
-    ask: (client) => client.sandboxes({ all: true, filters: { name: ["d"] } }),
-    call: ["sandboxes", { name: ["d"] }, { all: true }],
-    answer: SandboxSummary.array(),
-  },
-  { operation: "sandbox", ask: (client) => client.sandbox("db"), call: ["sandbox", "db"], answer: Sandbox },
-  {
-    operation: "removeSandbox",
-    ask: (client) => client.removeSandbox("db", { force: true }),
-    call: ["removeSandbox", "db", { force: true }],
-  },
-  { operation: "startSandbox", ask: (client) => client.startSandbox("db"), call: ["startSandbox", "db"] },
-  {
-    operation: "stopSandbox",
-    ask: (client) => client.stopSandbox("db"),
-    call: ["stopSandbox", "db", { timeout: undefined }],
+    operation: "containers",
+    ask: (client) => client.containers({ all: true, filters: { name: ["d"] } }),
+    call: ["containers", { name: ["d"] }, { all: true }],
+    answer: ContainerSummary.array(),
   },
   {
-    operation: "stopSandbox",
-    ask: (client) => client.stopSandbox("db", { timeout: 0 }),
-    call: ["stopSandbox", "db", { timeout: 0 }],
+    operation: "container",
+    ask: (client) => client.container("db"),
+    call: ["container", "db"],
+    answer: Container,
   },
   {
-    operation: "killSandbox",
-    ask: (client) => client.killSandbox("db"),
-    call: ["killSandbox", "db", { signal: "SIGKILL" }],
+    operation: "removeContainer",
+    ask: (client) => client.removeContainer("db", { force: true }),
+    call: ["removeContainer", "db", { force: true }],
   },
   {
-    operation: "killSandbox",
-    ask: (client) => client.killSandbox("db", { signal: "SIGRTMIN+3" }),
-    call: ["killSandbox", "db", { signal: "SIGRTMIN+3" }],
+    operation: "startContainer",
+    ask: (client) => client.startContainer("db"),
+    call: ["startContainer", "db"],
   },
   {
-    operation: "restartSandbox",
-    ask: (client) => client.restartSandbox("db", { timeout: 3 }),
-    call: ["restartSandbox", "db", { timeout: 3 }],
+    operation: "stopContainer",
+    ask: (client) => client.stopContainer("db"),
+    call: ["stopContainer", "db", { timeout: undefined }],
   },
   {
-    operation: "waitSandbox",
-    ask: (client) => client.waitSandbox("db"),
-    call: ["waitSandbox", "db", { start: false }],
+    operation: "stopContainer",
+    ask: (client) => client.stopContainer("db", { timeout: 0 }),
+    call: ["stopContainer", "db", { timeout: 0 }],
+  },
+  {
+    operation: "killContainer",
+    ask: (client) => client.killContainer("db"),
+    call: ["killContainer", "db", { signal: "SIGKILL" }],
+  },
+  {
+    operation: "killContainer",
+    ask: (client) => client.killContainer("db", { signal: "SIGRTMIN+3" }),
+    call: ["killContainer", "db", { signal: "SIGRTMIN+3" }],
+  },
+  {
+    operation: "restartContainer",
+    ask: (client) => client.restartContainer("db", { timeout: 3 }),
+    call: ["restartContainer", "db", { timeout: 3 }],
+  },
+  {
+    operation: "waitContainer",
+    ask: (client) => client.waitContainer("db"),
+    call: ["waitContainer", "db", { start: false }],
     answer: WaitResult,
   },
   {
-    operation: "waitSandbox",
-    ask: (client) => client.waitSandbox("db", { start: true }),
-    call: ["waitSandbox", "db", { start: true }],
+    operation: "waitContainer",
+    ask: (client) => client.waitContainer("db", { start: true }),
+    call: ["waitContainer", "db", { start: true }],
     answer: WaitResult,
   },
   {
-    operation: "attachSandbox",
-    ask: (client) => client.attachSandbox("db"),
-    call: ["attachSandbox", "db"],
-    answer: SandboxConsole,
+    operation: "attachContainer",
+    ask: (client) => client.attachContainer("db"),
+    call: ["attachContainer", "db"],
+    answer: ContainerConsole,
   },
   {
-    operation: "sandboxProcesses",
-    ask: (client) => client.sandboxProcesses("db"),
-    call: ["sandboxProcesses", "db"],
-    answer: SandboxProcess.array(),
+    operation: "containerProcesses",
+    ask: (client) => client.containerProcesses("db"),
+    call: ["containerProcesses", "db"],
+    answer: ContainerProcess.array(),
   },
   {
     operation: "logs",
@@ -289,15 +302,15 @@ const cases: readonly Case[] = [
     answer: EngineChanges,
   },
   {
-    operation: "attachContainer",
-    ask: (client) => client.attachContainer(attach),
-    call: ["attachContainer", Attach.parse(attach)],
-    answer: SandboxEndpoint,
+    operation: "createAttachment",
+    ask: (client) => client.createAttachment(attach),
+    call: ["createAttachment", Attach.parse(attach)],
+    answer: ContainerEndpoint,
   },
   {
-    operation: "detachContainer",
-    ask: (client) => client.detachContainer({ Container: "ad42", Interface: "eth0" }),
-    call: ["detachContainer", { Container: "ad42", Interface: "eth0" }],
+    operation: "removeAttachment",
+    ask: (client) => client.removeAttachment({ Container: "ad42", Interface: "eth0" }),
+    call: ["removeAttachment", { Container: "ad42", Interface: "eth0" }],
   },
   { operation: "rotateClusterCa", ask: (client) => client.rotateClusterCa(), call: ["rotateCa"] },
   {
@@ -353,7 +366,7 @@ const cases: readonly Case[] = [
     ask: (client) => everythingOf(client.capture("web", { port: 80 })),
     call: ["capture", "web", { port: 80 }],
   },
-  { operation: "stats", ask: (client) => client.stats(), call: ["stats"], answer: SandboxStats.array() },
+  { operation: "stats", ask: (client) => client.stats(), call: ["stats"], answer: ContainerStats.array() },
   {
     operation: "pingNodes",
     ask: (client) => client.pingNodes(),
@@ -379,10 +392,10 @@ const cases: readonly Case[] = [
     answer: NodeStats.array(),
   },
   {
-    operation: "clusterSandboxes",
-    ask: (client) => client.clusterSandboxes({ all: true, filters: { name: ["db"] } }),
-    call: ["clusterSandboxes", { name: ["db"] }, { all: true }],
-    answer: NodeSandboxes.array(),
+    operation: "clusterContainers",
+    ask: (client) => client.clusterContainers({ all: true, filters: { name: ["db"] } }),
+    call: ["clusterContainers", { name: ["db"] }, { all: true }],
+    answer: NodeContainers.array(),
   },
   {
     operation: "backup",
@@ -444,9 +457,9 @@ const cases: readonly Case[] = [
     call: ["updateService", "web", sampleWebService.Spec, 7],
   },
   {
-    operation: "rollBackService",
-    ask: (client) => client.rollBackService("web"),
-    call: ["rollBackService", "web"],
+    operation: "rollbackService",
+    ask: (client) => client.rollbackService("web"),
+    call: ["rollbackService", "web"],
   },
   {
     operation: "removeService",
@@ -547,7 +560,7 @@ const cases: readonly Case[] = [
     call: ["pruneImages", { all: true }],
     answer: ImageRemoval,
   },
-  { operation: "checkLogin", ask: (client) => client.checkLogin(login), call: ["checkLogin", login] },
+  { operation: "checkAuth", ask: (client) => client.checkAuth(login), call: ["checkAuth", login] },
   {
     operation: "createVolume",
     ask: (client) => client.createVolume({ Name: "data" }),
@@ -613,14 +626,14 @@ const cases: readonly Case[] = [
   { operation: "config", ask: (client) => client.config("site"), call: ["config", "site"], answer: Secret },
   { operation: "removeConfig", ask: (client) => client.removeConfig("site"), call: ["removeConfig", "site"] },
   {
-    operation: "sandboxChannel",
-    ask: async (client) => (await client.sandboxChannel("db")).close(),
-    call: ["sandboxChannel", "db"],
+    operation: "containerStream",
+    ask: async (client) => (await client.containerStream("db")).close(),
+    call: ["containerStream", "db"],
   },
   {
-    operation: "taskChannel",
-    ask: async (client) => (await client.taskChannel("web.1")).close(),
-    call: ["taskChannel", "web.1"],
+    operation: "taskStream",
+    ask: async (client) => (await client.taskStream("web.1")).close(),
+    call: ["taskStream", "web.1"],
   },
 ];
 
@@ -655,15 +668,15 @@ describe("the routes", () => {
       void observed.push(`${operation} ${outcome} ${seconds >= 0}`);
     const test = async ({ client }: TestServer) => {
       await client.network("web");
-      await client.startSandbox("db");
+      await client.startContainer("db");
       await client.removeNetwork("web").catch(() => {});
       await client.repair().catch(() => {});
-      await Promise.all([client.info(), client.networks(), client.waitSandbox("db"), client.metrics()]);
+      await Promise.all([client.info(), client.networks(), client.waitContainer("db"), client.metrics()]);
     };
     await withServer(service, test, { observe });
     assert.deepEqual(observed, [
       "network ok true",
-      "startSandbox ok true",
+      "startContainer ok true",
       "removeNetwork NETWORK_NOT_FOUND true",
       "repair INTERNAL true",
     ]);
@@ -694,7 +707,7 @@ describe("the routes", () => {
   it("accept `tail=all`", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ socketPath }) => {
-      await ask(socketPath, "GET", "/v1/sandboxes/db/logs?tail=all");
+      await ask(socketPath, "GET", "/v1/containers/db/logs?tail=all");
       assert.deepEqual(calls, [["logs", "db", { tail: undefined, follow: false }]]);
     });
   });
@@ -702,7 +715,7 @@ describe("the routes", () => {
   it("answer with the right status and content type", async () => {
     const { service } = fakeService();
     await withServer(service, async ({ socketPath }) => {
-      const body = JSON.stringify(NetworkConnect.parse({ Sandbox: "db" }));
+      const body = JSON.stringify(NetworkConnect.parse({ Container: "db" }));
       const heads: unknown[] = [];
       for (const [method, target, content] of [
         ["GET", "/v1/_ping"],

@@ -153,7 +153,7 @@ describe("a closing daemon", () => {
         await gate;
         return { Id: "1f", Warnings: [] };
       },
-      waitSandbox: (_reference, { signal }) => waits(signal),
+      waitContainer: (_reference, { signal }) => waits(signal),
       async *logs(_reference, { signal }) {
         yield Buffer.from("2026-11-21T16:07:06Z stdout F one\n");
         await waits(signal);
@@ -161,7 +161,7 @@ describe("a closing daemon", () => {
     });
     await withServer(service, async ({ client, server, socketPath, log }) => {
       const made = client.createNetwork({ Name: "web" });
-      const waited = assert.rejects(client.waitSandbox("db"), {
+      const waited = assert.rejects(client.waitContainer("db"), {
         code: "ABORTED",
         message: "the daemon is shutting down",
       });
@@ -169,7 +169,7 @@ describe("a closing daemon", () => {
         async () => {
           for await (const { text } of logLinesOf(client.logs("db"))) assert.equal(String(text), "one\n");
         },
-        { code: "ANSWER_LOST" },
+        { code: "RESPONSE_LOST" },
       );
       while (begun < 3) await turn();
       const closed = server.close();
@@ -204,7 +204,7 @@ describe("a closing daemon", () => {
   it("does not wait longer than the grace period", async () => {
     const { service } = fakeService({ createNetwork: () => new Promise(() => {}) });
     await withServer(service, async ({ client, server }) => {
-      const made = assert.rejects(client.createNetwork({ Name: "web" }), { code: "ANSWER_LOST" });
+      const made = assert.rejects(client.createNetwork({ Name: "web" }), { code: "RESPONSE_LOST" });
       while (server.connections === 0) await turn();
       await server.close(10);
       await made;
@@ -214,15 +214,15 @@ describe("a closing daemon", () => {
   it("answers requests that were given up after the grace period", async () => {
     const closing = new AbortController();
     let begun = false;
-    const stopSandbox = () => {
+    const stopContainer = () => {
       begun = true;
       return new Promise<void>((_, reject) =>
         closing.signal.addEventListener("abort", () => reject(closing.signal.reason)),
       );
     };
-    const { service } = fakeService({ stopSandbox });
+    const { service } = fakeService({ stopContainer });
     await withServer(service, async ({ client, server }) => {
-      const stopped = assert.rejects(client.stopSandbox("db"), {
+      const stopped = assert.rejects(client.stopContainer("db"), {
         code: "ABORTED",
         message: "the daemon is shutting down",
       });

@@ -63,7 +63,7 @@ describe("a stream of events", () => {
       const reading = (async () => {
         for await (const { Id } of client.events({ since: "0" })) seen.push(Id);
       })();
-      const lost = assert.rejects(reading, { code: "ANSWER_LOST" });
+      const lost = assert.rejects(reading, { code: "RESPONSE_LOST" });
       while (seen.length < 3) await turn();
       journal.append();
       await server.close(0); // the reader may or may not have the fourth event by now
@@ -131,12 +131,12 @@ describe("a stream", () => {
       // biome-ignore lint/correctness/useYield: it throws before its first item
       async *logs() {
         await turn();
-        throw new WeftError("SANDBOX_NOT_FOUND", "No such sandbox: db");
+        throw new WeftError("CONTAINER_NOT_FOUND", "No such sandbox: db");
       },
     });
     await withServer(service, async ({ client, socketPath }) => {
-      await assert.rejects(everythingOf(client.logs("db")), { code: "SANDBOX_NOT_FOUND" });
-      assert.equal((await ask(socketPath, "GET", "/v1/sandboxes/db/logs")).status, 404);
+      await assert.rejects(everythingOf(client.logs("db")), { code: "CONTAINER_NOT_FOUND" });
+      assert.equal((await ask(socketPath, "GET", "/v1/containers/db/logs")).status, 404);
     });
   });
 
@@ -154,7 +154,7 @@ describe("a stream", () => {
         async () => {
           for await (const chunk of client.backup()) chunks.push(chunk);
         },
-        { code: "ANSWER_LOST" },
+        { code: "RESPONSE_LOST" },
       );
       assert.equal(Buffer.concat(chunks).toString(), "half");
       assert.deepEqual(
@@ -169,7 +169,7 @@ describe("a stream", () => {
     await withServer(
       service,
       async ({ socketPath }) => {
-        const answer = await headOf(socketPath, "/v1/sandboxes/db/logs?follow");
+        const answer = await headOf(socketPath, "/v1/containers/db/logs?follow");
         assert.equal(answer.statusCode, 200);
         answer.destroy();
       },
@@ -185,7 +185,7 @@ describe("a stream", () => {
       },
     });
     await withServer(service, async ({ socketPath }) => {
-      const answer = await headOf(socketPath, "/v1/sandboxes/db/logs");
+      const answer = await headOf(socketPath, "/v1/containers/db/logs");
       for (let n = 0; n < 100; n++) await turn();
       assert.ok(given < 100, `${given} of 300 pieces were read ahead`);
       let length = 0;

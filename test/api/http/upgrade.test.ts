@@ -7,9 +7,9 @@ import { until } from "../../e2e/until.ts";
 import { fakeService } from "../fake-service.ts";
 import { allOf, ask, connectTo, withServer } from "../http-fixture.ts";
 
-const head = "POST /v1/tasks/web/channel HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: weft-channel\r\n\r\n";
+const head = "POST /v1/tasks/web/stream HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: weft-channel\r\n\r\n";
 const echo = fakeService({
-  taskChannel: async () => ({ peer: "task wéb\r\n", take: (connection) => void connection.pipe(connection) }),
+  taskStream: async () => ({ peer: "task wéb\r\n", take: (connection) => void connection.pipe(connection) }),
 }).service;
 
 test("an upgraded connection gets what has followed the request, and ends with the server", () =>
@@ -27,10 +27,10 @@ test("an upgraded connection gets what has followed the request, and ends with t
 
 test("a refusal is an ordinary error, and closes the connection", () => {
   const { service } = fakeService({
-    taskChannel: () => Promise.reject(new WeftError("TASK_NOT_RUNNING", "no")),
+    taskStream: () => Promise.reject(new WeftError("TASK_NOT_RUNNING", "no")),
   });
   return withServer(service, async ({ socketPath, client }) => {
-    await assert.rejects(client.taskChannel("web"), { code: "TASK_NOT_RUNNING", message: "no" });
+    await assert.rejects(client.taskStream("web"), { code: "TASK_NOT_RUNNING", message: "no" });
     const socket = await connectTo(socketPath);
     socket.write(head);
     assert.match(await allOf(socket), /^HTTP\/1.1 409 /);
@@ -43,7 +43,7 @@ test("a client that goes while the daemon waits for a node ends the wait, and it
     taken = connection;
   };
   const { service, calls } = fakeService({
-    taskChannel: (_name, signal) => once(signal, "abort").then(() => ({ peer: "", take })),
+    taskStream: (_name, signal) => once(signal, "abort").then(() => ({ peer: "", take })),
   });
   await withServer(service, async ({ socketPath }) => {
     const socket = await connectTo(socketPath);
@@ -59,7 +59,7 @@ test("only the right header upgrades, and other routes ignore it unless they hav
     const h2c = { Connection: "Upgrade", Upgrade: "h2c" };
     for (const headers of [{}, h2c, { Upgrade: "weft-channel" }])
       assert.match(
-        (await ask(socketPath, "POST", "/v1/tasks/web/channel", undefined, headers)).text,
+        (await ask(socketPath, "POST", "/v1/tasks/web/stream", undefined, headers)).text,
         /it needs the headers/,
       );
     assert.equal((await ask(socketPath, "GET", "/v1/networks", undefined, h2c)).status, 200);
@@ -73,6 +73,6 @@ test("an upgrade behind a request that has no answer yet costs the connection", 
     const socket = await connectTo(socketPath);
     socket.write(`GET /v1/doctor HTTP/1.1\r\n\r\n${head}`);
     assert.equal(await allOf(socket), "");
-    assert.ok(!calls.some(([operation]) => operation === "taskChannel"));
+    assert.ok(!calls.some(([operation]) => operation === "taskStream"));
   });
 });

@@ -49,7 +49,7 @@ async function read(files: Readonly<Record<string, string>>, options: ProjectOpt
 
 /** A file whose fourth line is `line`. */
 const web = (line: string) => `services:\n  web:\n    image: box\n    ${line}\n`;
-const command = "Services.0.Sandbox.Command";
+const command = "Services.0.Container.Command";
 const mount = `${command}.Mounts.0`;
 
 const keys: readonly (readonly [line: string, field: string, value: unknown])[] = [
@@ -122,12 +122,12 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
   ["restart: 'no'", "Services.0.Restart.Condition", "none"],
   ["restart: on-failure:3", "Services.0.Restart.MaxAttempts", 3],
   ["restart: 'no'\n    deploy: { restart_policy: { delay: 1s } }", "Services.0.Restart.Condition", "any"],
-  ["container_name: site", "Services.0.Sandbox.Networks.0.Aliases", ["web", "site"]],
+  ["container_name: site", "Services.0.Container.Networks.0.Aliases", ["web", "site"]],
   ["healthcheck: { start_interval: 2s }", "Services.0.Health", { StartInterval: 2 }],
   ["healthcheck: { disable: false, interval: 1s, retries: 0 }", "Services.0.Health", { Interval: 1 }],
   [
     "logging: { options: { tag: a, max-size: 1m } }",
-    "Services.0.Sandbox.LogConfig",
+    "Services.0.Container.LogConfig",
     { MaxSize: 2 ** 20, Options: { tag: "a" } },
   ],
   ["ports: [{ target: 80, host_ip: 0.0.0.0 }, '::81']", "Services.0.Ports.1.Target", 81],
@@ -252,13 +252,13 @@ const merges: readonly (readonly [first: string, later: string, field: string, v
   [
     "extra_hosts: ['a:1.1.1.1']",
     "extra_hosts: { b: 2.2.2.2 }",
-    "Services.0.Sandbox.ExtraHosts",
+    "Services.0.Container.ExtraHosts",
     ["a:1.1.1.1", "b:2.2.2.2"],
   ],
   [
     "extra_hosts: { a: 1.1.1.1 }",
     "extra_hosts: ['b:2.2.2.2']",
-    "Services.0.Sandbox.ExtraHosts",
+    "Services.0.Container.ExtraHosts",
     ["a:1.1.1.1", "b:2.2.2.2"],
   ],
   ["tmpfs: /t:size=1", "tmpfs: [/t/:size=2]", `${mount}.Options`, ["size=2"]],
@@ -266,12 +266,12 @@ const merges: readonly (readonly [first: string, later: string, field: string, v
   ["ports: [81:80]", "ports: !override [82:80]", "Services.0.Ports.0.Published", 82],
   ["ports: [81:80]", "ports: !reset []", "Services.0.Ports", []],
   ["ports: [81:80]", "ports:", "Services.0.Ports.length", 1],
-  ["dns: 1.1.1.1", "dns: 9.9.9.9", "Services.0.Sandbox.Dns", ["1.1.1.1", "9.9.9.9"]],
+  ["dns: 1.1.1.1", "dns: 9.9.9.9", "Services.0.Container.Dns", ["1.1.1.1", "9.9.9.9"]],
   ["volumes: [/a:/b:ro]", "volumes: [{ type: bind, source: ./c, target: /b }]", `${mount}.Source`, "/srv/c"],
   [
     "logging: { driver: gelf, options: { a: b } }",
     "logging: { driver: local }",
-    "Services.0.Sandbox.LogConfig",
+    "Services.0.Container.LogConfig",
     { Driver: "local" },
   ],
   ["deploy: { replicas: 2, labels: [a=1] }", "deploy: { labels: [a=2] }", "Services.0.Labels", { a: "2" }],

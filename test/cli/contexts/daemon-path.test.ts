@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { hostProgram } from "../../../src/cli/commands/image-or-program.ts";
 import { CliContext, processEnvironment } from "../../../src/cli/context.ts";
 import { remotePathRemark } from "../../../src/cli/contexts/daemon-path.ts";
-import { commandFields } from "../../../src/cli/options/sandbox-options.ts";
+import { commandFields } from "../../../src/cli/options/container-options.ts";
 import { weftAt } from "../cli-fixture.ts";
 
 for (const line of [

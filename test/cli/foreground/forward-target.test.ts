@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { Upgrade } from "../../../src/api/index.ts";
 import { ForwardTarget } from "../../../src/cli/foreground/forward-target.ts";
 import { type ErrorCode, WeftError } from "../../../src/core/index.ts";
-import { type AllOperations, fakeService, sampleSandbox } from "../../api/fake-service.ts";
+import { type AllOperations, fakeService, sampleContainer } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
 import { channelTo, serverFor } from "../../channels/fake-target.ts";
 
@@ -41,8 +41,8 @@ test("connections that fail together share one new channel, and the old one clos
   const connect = await serverFor(t, (socket) => socket.resume().end("two"));
   const stopped = watched(channelTo({ connect: async () => refuse("TASK_NOT_RUNNING")() }, "task 1"));
   const channels = [stopped, channelTo({ connect }, "task 2")];
-  const taskChannel = async () => channels.shift() ?? assert.fail("a third channel");
-  await withTarget("web", { taskChannel }, async (target) => {
+  const taskStream = async () => channels.shift() ?? assert.fail("a third channel");
+  await withTarget("web", { taskStream }, async (target) => {
     await target.open();
     const answers = [80, 81].map(async (port) => text((await target.connect(port)).end()));
     assert.deepEqual(await Promise.all(answers), ["two", "two"]);
@@ -57,8 +57,8 @@ test("a service without a task is asked for again, and a sandbox of its name get
     refuse("SERVICE_NOT_FOUND"),
     () => channelTo({ connect }, "task 2"),
   ];
-  const taskChannel = async () => (steps.shift() ?? assert.fail())();
-  await withTarget("web", { taskChannel }, async (target, printed) => {
+  const taskStream = async () => (steps.shift() ?? assert.fail())();
+  await withTarget("web", { taskStream }, async (target, printed) => {
     await target.open();
     await assert.rejects(target.connect(80), { code: "SERVICE_NOT_FOUND" });
     await text((await target.connect(80)).end());
@@ -70,8 +70,8 @@ test("a channel with many resets closes, and only a change of the task is printe
   const first = watched(channelTo({}, "task 1"));
   const channels = [first];
   const connect = async () => refuse("CONNECTION_FAILED")();
-  const taskChannel = async () => channels.shift() ?? channelTo({ connect }, "task 2");
-  await withTarget("web", { taskChannel }, async (target, printed) => {
+  const taskStream = async () => channels.shift() ?? channelTo({ connect }, "task 2");
+  await withTarget("web", { taskStream }, async (target, printed) => {
     await target.open();
     for (let round = 0; round < 2; round++) {
       for (let count = 0; count < 500; count++) target.noteReset();
@@ -84,9 +84,9 @@ test("a channel with many resets closes, and only a change of the task is printe
 
 test("a sandbox is found by a short name or by four digits of its id, and is then asked for by its name", async () => {
   const operations = {
-    taskChannel: refuse("NOT_IN_CLUSTER"),
-    sandbox: async () => ({ ...sampleSandbox, Name: "db" }),
-    sandboxChannel: (name: string) => channelTo({}, name),
+    taskStream: refuse("NOT_IN_CLUSTER"),
+    container: async () => ({ ...sampleContainer, Name: "db" }),
+    containerStream: (name: string) => channelTo({}, name),
   };
   for (const name of ["db", "0a1b"])
     await withTarget(name, operations, async (target) => assert.equal(await target.open(), "db"));
@@ -95,7 +95,7 @@ test("a sandbox is found by a short name or by four digits of its id, and is the
 
 test("close ends the channel", async () => {
   const channel = watched(channelTo({}));
-  await withTarget("web", { taskChannel: async () => channel }, async (target) => {
+  await withTarget("web", { taskStream: async () => channel }, async (target) => {
     await target.open();
     target.close();
     await channel.closed;

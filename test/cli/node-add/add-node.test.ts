@@ -196,7 +196,7 @@ test("a node of this cluster does not join again, and its word for its id change
 });
 
 test("in a cluster with WireGuard, a host needs it, and only a manager names the address that ssh has reached", async (t) => {
-  const Wireguard = { PublicKey: "", Endpoint: "", Relay: true, Way: "" };
+  const Wireguard = { PublicKey: "", Endpoint: "", Relay: true, Path: "" };
   const inspect = async () => ({
     ...(await fakeService().service.cluster.inspect()),
     WireguardSubnet: "198.19.0.0/16",

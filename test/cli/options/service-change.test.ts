@@ -41,21 +41,21 @@ test("--publish takes Docker's two forms", () => {
 const former = ServiceSpec.parse({
   Name: "web",
   Ports: publishedPorts("80-81:80-81"),
-  Sandbox: { Networks: [{ Network: "a" }], Command: { Args: ["httpd"], Env: ["A=1", "B=2", "C=3"] } },
+  Container: { Networks: [{ Network: "a" }], Command: { Args: ["httpd"], Env: ["A=1", "B=2", "C=3"] } },
 });
 const changed = (given: ServiceValues) =>
   ServiceSpec.parse(JSON.parse(JSON.stringify(changedSpec(former, [], given))));
 
 test("an update keeps what it does not name", () => {
   assert.deepEqual(changed({}), former);
-  const { Sandbox, Ports } = changed({
+  const { Container, Ports } = changed({
     Env: ["A=9"],
     RemovedEnv: ["C"],
     RemovedPorts: ["80"],
     Networks: [{ Network: "b" }],
   });
-  assert.deepEqual(Sandbox.Command.Env, ["B=2", "A=9"]);
-  assert.deepEqual(Sandbox.Networks, [{ Network: "a" }, { Network: "b" }]);
+  assert.deepEqual(Container.Command.Env, ["B=2", "A=9"]);
+  assert.deepEqual(Container.Networks, [{ Network: "a" }, { Network: "b" }]);
   assert.deepEqual(Ports, publishedPorts("81:81"));
 });
 

@@ -10,7 +10,7 @@ const former = ServiceSpec.parse({
   Name: "web",
   Constraints: ["node.role == worker"],
   Ports: ["8080:80", "53:53/udp", "81:82", "82:83"].flatMap(publishedPorts),
-  Sandbox: {
+  Container: {
     Labels: { a: "1" },
     Networks: [{ Network: "a" }],
     Dns: ["192.0.2.53"],
@@ -51,7 +51,7 @@ function changes(before: object, after: object): Record<string, unknown> {
   const earlier = new Map(Object.entries(before));
   const changed = Object.entries(after).flatMap(([key, value]) => {
     if (JSON.stringify(value) === JSON.stringify(earlier.get(key))) return [];
-    const isNested = ["Sandbox", "Command"].includes(key);
+    const isNested = ["Container", "Command"].includes(key);
     return isNested ? Object.entries(changes(earlier.get(key), value)) : [[key, value] as const];
   });
   return Object.fromEntries(changed);

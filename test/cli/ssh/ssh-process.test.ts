@@ -132,7 +132,7 @@ test("another host gets a login only for an image that the user names, and compl
       ...rest,
       Spec: {
         ...Spec,
-        Sandbox: { ...Spec.Sandbox, Command: { ...Spec.Sandbox.Command, Image: "ghcr.io/a/b" } },
+        Container: { ...Spec.Container, Command: { ...Spec.Container.Command, Image: "ghcr.io/a/b" } },
       },
     };
   });

@@ -132,7 +132,7 @@ export const networkTests: DockerTests = {
     await sh("docker network connect --alias shop --ip 10.68.0.9 back web");
     await isFound("back", "shop", /10\.68\.0\.9/);
     await sh("docker network disconnect back web; docker stats --no-stream web");
-    assert.deepEqual(Object.keys((await one.client.sandbox("web")).Networks), ["front"]);
+    assert.deepEqual(Object.keys((await one.client.container("web")).Networks), ["front"]);
     assert.match(await one.refusal("network", "connect", "back", "web"), /use docker network connect/);
 
     const networkId = () =>
@@ -243,7 +243,7 @@ export const networkTests: DockerTests = {
     );
     assert.equal(await sh("docker exec four ip -6 address"), "");
     await eventually("weft ps --format '{{.Names}}'", /^four$/);
-    assert.equal((await one.client.sandbox("four")).Networks.front?.GlobalIPv6Address, "");
+    assert.equal((await one.client.container("four")).Networks.front?.GlobalIPv6Address, "");
   },
 
   async "a container on a macvlan network gets an address that no machine has"({

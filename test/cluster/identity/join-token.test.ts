@@ -51,5 +51,5 @@ test("a token gives its role, and a replaced one none", () => {
   };
   assert.equal(roleOfToken(tokens.manager, tokens), "manager");
   assert.equal(roleOfToken(tokens.worker, tokens), "worker");
-  assert.throws(() => roleOfToken(token, tokens), { code: "JOIN_TOKEN_REFUSED" });
+  assert.throws(() => roleOfToken(token, tokens), { code: "JOIN_TOKEN_REJECTED" });
 });

@@ -75,10 +75,10 @@ test("a node reads no field of a certificate that a server adds to its own", asy
   await assert.rejects(client.call(managerRoutes.status), { code: "NOT_A_MANAGER" });
   await assert.rejects(client.call(managerRoutes.heard), { code: "NOT_A_MANAGER" });
   const token = createJoinToken(ca.certificate, 4789, systemRandom);
-  await assert.rejects(fetchCa(token, host, port, t.signal), { code: "CERTIFICATE_REFUSED" });
+  await assert.rejects(fetchCa(token, host, port, t.signal), { code: "CERTIFICATE_REJECTED" });
   const alone = await serving(t, added.key, added.certificate);
-  await assert.rejects(alone.client.call(managerRoutes.status), { code: "CERTIFICATE_REFUSED" });
-  await assert.rejects(fetchCa(token, host, alone.port, t.signal), { code: "CERTIFICATE_REFUSED" });
+  await assert.rejects(alone.client.call(managerRoutes.status), { code: "CERTIFICATE_REJECTED" });
+  await assert.rejects(fetchCa(token, host, alone.port, t.signal), { code: "CERTIFICATE_REJECTED" });
 });
 
 test("OpenSSL gets no certificate with another kind of key, at either end", (t) =>
@@ -88,7 +88,7 @@ test("OpenSSL gets no certificate with another kind of key, at either end", (t) 
     const odd = (await X509CertificateGenerator.createSelfSigned({ name: "CN=odd", keys })).toString("pem");
     const { client } = await serving(t, manager.key, manager.certificate, odd);
     await assert.rejects(client.call(managerRoutes.status), {
-      code: "CERTIFICATE_REFUSED",
+      code: "CERTIFICATE_REJECTED",
       message: /not of the curve P-256/,
     });
 
@@ -100,7 +100,7 @@ test("OpenSSL gets no certificate with another kind of key, at either end", (t) 
         isRemoved,
       );
     assert.equal((await withChain(ca.certificate).call(managerRoutes.status)).HasQuorum, true);
-    await assert.rejects(withChain(odd).call(managerRoutes.status), { code: "ANSWER_LOST" });
+    await assert.rejects(withChain(odd).call(managerRoutes.status), { code: "RESPONSE_LOST" });
   }));
 
 test("a node takes a manager's chain with two CAs, but no long one", async (t) => {
@@ -109,7 +109,7 @@ test("a node takes a manager's chain with two CAs, but no long one", async (t) =
   assert.equal((await (await withCas(2)).client.call(managerRoutes.status)).HasQuorum, true);
   const { client } = await withCas(9);
   for (const request of [() => client.call(managerRoutes.status), () => client.call(managerRoutes.heard)])
-    await assert.rejects(request(), { code: "CERTIFICATE_REFUSED", message: /more than 5000 bytes/ });
+    await assert.rejects(request(), { code: "CERTIFICATE_REJECTED", message: /more than 5000 bytes/ });
 });
 
 test("no point of a signing request's key ends the process", async () => {

@@ -95,12 +95,12 @@ test("a manager refuses everybody else, and says why", async () => {
   const signed = await newNode(worker, "manager");
   const signedByNode = { ...signed, certificate: `${signed.certificate}\n${worker.certificate}` };
   const cases = [
-    [trusting, /^CERTIFICATE_REFUSED: .* join the cluster first/],
-    [await newNode(foreignCa, "manager"), /^CERTIFICATE_REFUSED: .* not of this cluster/],
-    [await newNode(otherCa, "manager"), /^CERTIFICATE_REFUSED: .* not of this cluster/],
-    [signedByNode, /^CERTIFICATE_REFUSED: .* not of this cluster/],
-    [await newNode(ca, "manager", clockIn(-91)), /^CERTIFICATE_REFUSED: .* has expired/],
-    [await newNode(ca, "manager", clockIn(1)), /^CERTIFICATE_REFUSED: .* not valid yet/],
+    [trusting, /^CERTIFICATE_REJECTED: .* join the cluster first/],
+    [await newNode(foreignCa, "manager"), /^CERTIFICATE_REJECTED: .* not of this cluster/],
+    [await newNode(otherCa, "manager"), /^CERTIFICATE_REJECTED: .* not of this cluster/],
+    [signedByNode, /^CERTIFICATE_REJECTED: .* not of this cluster/],
+    [await newNode(ca, "manager", clockIn(-91)), /^CERTIFICATE_REJECTED: .* has expired/],
+    [await newNode(ca, "manager", clockIn(1)), /^CERTIFICATE_REJECTED: .* not valid yet/],
   ] as const;
   for (const [client, answer] of cases) assert.match(await ask(port, { ...client, ...trusting }), answer);
 });
@@ -135,7 +135,7 @@ test("a node joins with a token, and then has the token's role", async () => {
   const trusted = await fetchCa(tokens.worker, host, port, signal);
   const { key, request } = await createSigningRequest();
   const join = (token: string) => ask(port, { ca: trusted }, "/join", JSON.stringify({ token, request }));
-  assert.match(await join(createJoinToken(ca.certificate, 4789, systemRandom)), /^JOIN_TOKEN_REFUSED/);
+  assert.match(await join(createJoinToken(ca.certificate, 4789, systemRandom)), /^JOIN_TOKEN_REJECTED/);
   const node = { key, certificate: await join(tokens.worker), ca: trusted };
   assert.match(await ask(port, node), /^[0-9a-f]{64}$/);
   assert.equal(roleIn(node.certificate), "worker");
@@ -144,7 +144,7 @@ test("a node joins with a token, and then has the token's role", async () => {
 test("a joining node finds out that it talks to another cluster, or to no manager", async () => {
   const never = new AbortController().signal;
   const foreign = await startManager(await newNode(foreignCa, "manager"));
-  await assert.rejects(fetchCa(tokens.worker, host, foreign, never), { code: "CERTIFICATE_REFUSED" });
+  await assert.rejects(fetchCa(tokens.worker, host, foreign, never), { code: "CERTIFICATE_REJECTED" });
 
   const silent = createServer((socket) =>
     socket.on("error", () => {}).once("data", () => abort.abort(new Error("too late"))),

@@ -235,7 +235,7 @@ test("a stolen certificate ends with the CA, also on connections that are open",
     for (let next = await stream.next(); next.done !== true; next = await stream.next())
       assert.ok(!JSON.stringify(next.value).includes(manager.rotation.keys().keyring.keys[1] ?? ""));
     await assert.rejects(thief.call(managerRoutes.heartbeat, heartbeat), {
-      code: "CERTIFICATE_REFUSED",
+      code: "CERTIFICATE_REJECTED",
       message: /CA was replaced/,
     });
     // A locked-out node and its manager have different CAs. This server keeps the old one, so the client takes the new one.
@@ -245,7 +245,7 @@ test("a stolen certificate ends with the CA, also on connections that are open",
       isRemoved,
     );
     await assert.rejects(lockedOut.call(managerRoutes.status), {
-      code: "CERTIFICATE_REFUSED",
+      code: "CERTIFICATE_REJECTED",
       message: /replaced its CA without this host.*let it join again$/,
     });
   }));
@@ -425,7 +425,7 @@ test("a manager's stolen certificate gets no certificate of the new CA, for a no
     await manager.rotation.turnCa(true);
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
     await assert.rejects(thief.call(managerRoutes.certifyEtcd, { SigningRequest: request }), {
-      code: "CERTIFICATE_REFUSED",
+      code: "CERTIFICATE_REJECTED",
     });
     await assert.rejects(
       thief.call(managerRoutes.renew, { SigningRequest: request }),
@@ -447,7 +447,7 @@ test("each refused machine is logged once, and no more than one a second", () =>
   const lines: unknown[] = [];
   const clock = new TestClock();
   const log = new RefusalLog({ warn: ({ address }) => lines.push(address) }, clock);
-  const error = new WeftError("JOIN_TOKEN_REFUSED", "no such token");
+  const error = new WeftError("JOIN_TOKEN_REJECTED", "no such token");
   for (let round = 0; round < 5; round++) {
     for (const address of ["192.0.2.1", "192.0.2.2", "192.0.2.3"]) log.add(address, error);
     clock.pass(1000);

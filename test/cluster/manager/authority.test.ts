@@ -24,7 +24,7 @@ test("a token that is replaced while the certificate is signed admits nobody", a
   const request = { SigningRequest: await newRequest(), Node: facts(2) };
   const joining = authority.join(authority.joinToken("worker"), request);
   await Promise.all([
-    assert.rejects(joining, { code: "JOIN_TOKEN_REFUSED" }),
+    assert.rejects(joining, { code: "JOIN_TOKEN_REJECTED" }),
     authority.rotateToken("worker"),
   ]);
   assert.equal(manager.nodes().length, 1);
@@ -40,7 +40,7 @@ test("replacing the token of one role keeps the other role's token", async () =>
 test("a manager's certificate is renewed only by that manager itself, not for whoever holds its key", async () => {
   const { authority, first } = await newCluster();
   const holder = { id: first.Node, key: keyOf(first.Certificate) };
-  await assert.rejects(authority.renew(holder, await newRequest()), { code: "CERTIFICATE_REFUSED" });
+  await assert.rejects(authority.renew(holder, await newRequest()), { code: "CERTIFICATE_REJECTED" });
   await authority.renew({ id: first.Node }, await newRequest());
 });
 

@@ -69,7 +69,7 @@ test("a manager that is killed three times among 100 allocations gives no addres
         held = given;
         revision = Revision;
       } catch (error) {
-        if (!isWeftError(error, "ANSWER_LOST") && !isWeftError(error, "MANAGER_UNREACHABLE")) throw error;
+        if (!isWeftError(error, "RESPONSE_LOST") && !isWeftError(error, "MANAGER_UNREACHABLE")) throw error;
         continue;
       }
       if (kills.includes(++answers)) address = restart();

@@ -50,9 +50,9 @@ test("a worker gets half of a subnet however it asks, and one more address for e
       code: "QUOTA_EXCEEDED",
       message: /has 128 addresses .* larger subnet/,
     });
-  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
   await Services.of(manager).create(
-    ServiceSpec.parse({ Name: "web", Replicas: 4, Sandbox, EndpointMode: "dnsrr" }),
+    ServiceSpec.parse({ Name: "web", Replicas: 4, Container, EndpointMode: "dnsrr" }),
   );
   await Services.of(manager)
     .orchestratorJob(new AbortController().signal)

@@ -118,13 +118,13 @@ test("a replaced token is refused, and so is every request of a machine that has
     const { request } = await createSigningRequest();
     const early = manager.authority.join(token, { SigningRequest: request, Node: facts(1) }); // is not ready in time
     await manager.authority.rotateToken("worker");
-    await assert.rejects(early, { code: "JOIN_TOKEN_REFUSED" });
-    await assert.rejects(joinCluster(address, token, facts(1)), { code: "JOIN_TOKEN_REFUSED" });
+    await assert.rejects(early, { code: "JOIN_TOKEN_REJECTED" });
+    await assert.rejects(joinCluster(address, token, facts(1)), { code: "JOIN_TOKEN_REJECTED" });
     const { credentials } = await join(server, 1);
     const { ca } = credentials;
     const stranger = new ManagerClient(address, { ca } as typeof credentials, isRemoved); // it has no certificate
-    await assert.rejects(stranger.call(managerRoutes.update, facts(1)), { code: "CERTIFICATE_REFUSED" });
-    await assert.rejects(follow(stranger)(), { code: "CERTIFICATE_REFUSED" });
+    await assert.rejects(stranger.call(managerRoutes.update, facts(1)), { code: "CERTIFICATE_REJECTED" });
+    await assert.rejects(follow(stranger)(), { code: "CERTIFICATE_REJECTED" });
   }));
 
 test("a manager says so if another program has its port", () =>

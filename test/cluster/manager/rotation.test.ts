@@ -114,8 +114,11 @@ test("two managers that take the same step take it once, and a second replacemen
   store.watch("fabric", () => void seen.add(JSON.stringify(fabricIn(store))));
   await Promise.all([begin(cluster), begin(cluster), rotation.turnCa(true), rotation.turnCa(true)]);
   assert.equal(seen.size, 2);
-  await assert.rejects(begin(cluster), { code: "KEYS_CHANGING" });
-  await assert.rejects(rotation.turnCa(true), { code: "KEYS_CHANGING", message: /waits for host\d, host\d/ });
+  await assert.rejects(begin(cluster), { code: "KEY_ROTATION_IN_PROGRESS" });
+  await assert.rejects(rotation.turnCa(true), {
+    code: "KEY_ROTATION_IN_PROGRESS",
+    message: /waits for host\d, host\d/,
+  });
 });
 
 test("each step of the CA waits for all nodes. The tokens change with the signing CA, and the keys after the last step", async () => {
@@ -225,5 +228,5 @@ test("a renewal is refused if the signing CA changes meanwhile", async () => {
     if (++transactions === 2) await rotation.turnCa(); // between the signature and its record
     return transact(work);
   };
-  await assert.rejects(renew(one), { code: "KEYS_CHANGING" });
+  await assert.rejects(renew(one), { code: "KEY_ROTATION_IN_PROGRESS" });
 });

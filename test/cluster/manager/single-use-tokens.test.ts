@@ -8,7 +8,7 @@ import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
 import { facts, withManager } from "./manager-fixture.ts";
 
 const hour = 3_600_000;
-const refused = { code: "JOIN_TOKEN_REFUSED" };
+const refused = { code: "JOIN_TOKEN_REJECTED" };
 
 async function setUp(t: TestContext, options = {}) {
   const cluster = new MemoryCluster("single-use-tokens");

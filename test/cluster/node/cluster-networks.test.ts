@@ -73,8 +73,8 @@ test("a macvlan network of the cluster has each node's parent, the manager's add
     code: "ADDRESS_OUT_OF_RANGE",
   });
 
-  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "lan" }] };
-  await scene.serve("web", { Replicas: 2, Sandbox });
+  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "lan" }] };
+  await scene.serve("web", { Replicas: 2, Container });
   const endpoints = await scene.cluster.during(
     scene.host(1).node.networks.endpoints(scene.host(1).controller.network("lan").id),
   );
@@ -82,17 +82,17 @@ test("a macvlan network of the cluster has each node's parent, the manager's add
     endpoints.flatMap((endpoint) => endpoint.addresses).filter((one) => /^192.0.2.1[23]\d$/.test(one)),
   );
   assert.deepEqual([addresses.size, virtualTable.list(scene.manager.store)[0]?.vips], [2, []]);
-  await assert.rejects(scene.serve("vip", { Sandbox, FixedVIPs: ["192.0.2.9"] }), {
+  await assert.rejects(scene.serve("vip", { Container, FixedVIPs: ["192.0.2.9"] }), {
     message: /no virtual IP on macvlan network lan/,
   });
   const Ports = [{ Published: 80, Target: 80 }];
-  await assert.rejects(scene.serve("ports", { Sandbox, Ports }), {
+  await assert.rejects(scene.serve("ports", { Container, Ports }), {
     message: /macvlan network lan publishes no ports/,
   });
   await scene.serve("both", {
     Replicas: 0,
     Ports,
-    Sandbox: { ...Sandbox, Networks: [{ Network: "lan" }, { Network: "front", GwPriority: 1 }] },
+    Container: { ...Container, Networks: [{ Network: "lan" }, { Network: "front", GwPriority: 1 }] },
   });
 });
 

@@ -179,7 +179,9 @@ test("the keys are replaced in steps that no node misses, also one that was away
     await cluster.time.run(20_000); // until the others know that it is down
     const isAlive = (node: Id) => one.node.isAlive(node);
     await cluster.during(manager.rotation.turnKeys(isAlive, true));
-    await assert.rejects(cluster.during(manager.rotation.turnKeys(isAlive, true)), { code: "KEYS_CHANGING" });
+    await assert.rejects(cluster.during(manager.rotation.turnKeys(isAlive, true)), {
+      code: "KEY_ROTATION_IN_PROGRESS",
+    });
     await cluster.time.run(60_000);
     assert.ok(isSettled(manager.rotation.keys().keyring));
     assert.notDeepEqual(manager.rotation.keys().keyring.keys, before.keys);

@@ -236,8 +236,8 @@ test("a task that has started while no manager took reports stays when a manager
   const scene = await ServiceScene.create(2);
   const { cluster } = scene;
   await scene.run(2, "box"); // so host2 has spare addresses
-  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
-  await Services.of(scene.manager).create(ServiceSpec.parse({ Name: "web", Sandbox, ...onHost2 }));
+  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  await Services.of(scene.manager).create(ServiceSpec.parse({ Name: "web", Container, ...onHost2 }));
   while (scene.host(2).node.records.all(taskTable).size === 0) await cluster.time.run(0.5);
   await scene.host(1).kill();
   await scene.pass(35);

@@ -61,8 +61,8 @@ export class MemoryContainers {
     return this.#containers.get(task);
   }
 
-  start({ id, service, slot, created, name, sandbox }: FilledTask): void {
-    const container = { task: id, service, slot, created, name, env: sandbox.Command.Env };
+  start({ id, service, slot, created, name, container: spec }: FilledTask): void {
+    const container = { task: id, service, slot, created, name, env: spec.Command.Env };
     this.#record("start", container);
     this.starts.emit(container);
   }

@@ -3,7 +3,7 @@ import type { Controller, Sandbox } from "../../../src/cnm/index.ts";
 import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import type { Executor, StoredVolume, TaskContainer } from "../../../src/services/agent/executor.ts";
-import { sandboxRequest } from "../../../src/services/agent/runtime-executor.ts";
+import { containerRequest } from "../../../src/services/agent/runtime-executor.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
 import type { DaemonLife } from "./daemon-life.ts";
 import type { MemoryContainer, MemoryContainers } from "./memory-containers.ts";
@@ -86,7 +86,7 @@ export class MemoryExecutor implements Executor {
 
   async start(task: FilledTask): Promise<void> {
     const { containers, controller, life } = this.#init;
-    const { Networks, Ports, Labels } = sandboxRequest(task);
+    const { Networks, Ports, Labels } = containerRequest(task);
     const endpoints = Networks.map((endpoint) => ({
       network: controller.network(endpoint.Network),
       ...endpointOptions(endpoint),

@@ -51,7 +51,7 @@ export class MemoryLine {
       this.#isBroken = true;
       this.#forget();
       hangUp();
-      const broken = new WeftError("ANSWER_LOST", `the connection to ${target.address} broke`);
+      const broken = new WeftError("RESPONSE_LOST", `the connection to ${target.address} broke`);
       if (target.isOn) life.timers.after(wayMs, () => lose(broken));
       else life.timers.after(silenceMs, () => lose(unreachable(target.address)));
     });
@@ -68,7 +68,7 @@ export class MemoryLine {
     throw unreachable(address);
   }
 
-  /** Brings the server's answer or error to the caller. Throws ANSWER_LOST or MANAGER_UNREACHABLE if the connection breaks first. */
+  /** Brings the server's answer or error to the caller. Throws RESPONSE_LOST or MANAGER_UNREACHABLE if the connection breaks first. */
   carry<T>(answer: Promise<T>): Promise<T> {
     const arrived = answer.finally(async () => {
       await this.#life.clock.sleep(wayMs);

@@ -13,9 +13,9 @@ async function threeReplicas() {
   const { node } = hosts[0];
   const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
   await cluster.during(node.networks.create(front));
-  const Sandbox = { Command: { Args: ["serve"], Env: ["COLOUR=blue"] }, Networks: [{ Network: "front" }] };
+  const Container = { Command: { Args: ["serve"], Env: ["COLOUR=blue"] }, Networks: [{ Network: "front" }] };
   await cluster.during(
-    Services.of(node.manager).create(ServiceSpec.parse({ Name: "web", Replicas: 3, Sandbox })),
+    Services.of(node.manager).create(ServiceSpec.parse({ Name: "web", Replicas: 3, Container })),
   );
   await cluster.time.run(3000);
   return { cluster, hosts };

@@ -39,7 +39,7 @@ test("a host that lacks something for a network has no failing job, unlike one w
     return [lacks.map(({ reason }) => reason), scene.host(2).failingJobs().length];
   };
   assert.deepEqual(await state(), [["there is no eth9"], 0]);
-  error = new WeftError("DRIVER_ANSWER", "it is broken");
+  error = new WeftError("INVALID_DRIVER_RESPONSE", "it is broken");
   assert.deepEqual(await state(), [[], 1]);
   error = new WeftError("DRIVER_NOT_FOUND", "it is gone");
   assert.deepEqual(await state(), [["it is gone"], 0]);

@@ -64,7 +64,7 @@ test("a message with a wrong record changes nothing, and a table of a newer weft
       [`removed-managers/${two}`]: true,
       [key]: value,
     };
-    await assert.rejects(records.take({ Complete: true, Records }), { code: "BAD_ANSWER", message });
+    await assert.rejects(records.take({ Complete: true, Records }), { code: "INVALID_RESPONSE", message });
   }
   assert.deepEqual(
     [records.isRemoved(one), records.isRemoved(two), records.addresses.holds(one, network)],

@@ -56,12 +56,12 @@ export class ServiceScene {
 
   /** Creates a service on `front`, and lets its tasks start. */
   async serve(Name: string, fields: Partial<ServiceSpecInput> = {}): Promise<void> {
-    const Sandbox = {
+    const Container = {
       Command: { Args: ["serve"], Env: [`SECRET=${Name}`] },
       Networks: [{ Network: "front" }],
     };
     await this.cluster.during(
-      Services.of(this.manager).create(ServiceSpec.parse({ Name, Sandbox, ...fields })),
+      Services.of(this.manager).create(ServiceSpec.parse({ Name, Container, ...fields })),
     );
     await this.pass(2);
   }

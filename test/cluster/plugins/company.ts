@@ -62,7 +62,7 @@ export class Company {
         this.answer(host, "requestAddress", address, () => {
           const [run, pool = ""] = poolId.split(" ");
           if (!this.given.has(pool) || Number(run) !== this.run)
-            throw new WeftError("DRIVER_ANSWER", "there is no such pool");
+            throw new WeftError("INVALID_DRIVER_RESPONSE", "there is no such pool");
           this.lastOptions = options;
           const choices = numbers(100, this.lastHost).map((n) => pool.replace("0/24", String(n)));
           return {
@@ -80,7 +80,7 @@ export class Company {
   #give({ "weft.request": request }: Readonly<Record<string, string>>, choices: readonly string[]): string {
     const [known] = [...this.given].find(([, other]) => request !== undefined && other === request) ?? [];
     const given = known ?? choices.find((one) => !this.given.has(one));
-    if (given === undefined) throw new WeftError("DRIVER_ANSWER", "the company has none");
+    if (given === undefined) throw new WeftError("INVALID_DRIVER_RESPONSE", "the company has none");
     this.given.set(given, request);
     return given;
   }

@@ -47,7 +47,7 @@ test("the leader allocates a driver's network once, and all nodes get its option
     ["a"],
   );
   await scene.serve("web", {
-    Sandbox: { Command: { Args: ["serve"] }, Networks: [{ Network: "wide" }] },
+    Container: { Command: { Args: ["serve"] }, Networks: [{ Network: "wide" }] },
     Replicas: 0,
   });
   assert.equal(virtualTable.list(scene.manager.store)[0]?.vips.length, 1);
@@ -73,7 +73,7 @@ test("a new leader reminds its driver of the networks before it allocates anothe
   assert.equal(company.networks.size, 2);
 
   company.beforeAnswer = (method) => {
-    if (method === "allocateNetwork") throw new WeftError("DRIVER_ANSWER", "no more");
+    if (method === "allocateNetwork") throw new WeftError("INVALID_DRIVER_RESPONSE", "no more");
   };
   await assert.rejects(create(scene, withDriver), { message: "no more" });
   await scene.pass(1);
@@ -171,7 +171,7 @@ test("a driver that has died is reminded of its networks, and gets back the netw
 test("a network whose draft has failed or ended during the call never appears, and the driver gets it back", async () => {
   const company = new Company();
   const scene = await company.scene(1);
-  const failure = { code: "DRIVER_ANSWER", message: "another leader was refused" } as const;
+  const failure = { code: "INVALID_DRIVER_RESPONSE", message: "another leader was refused" } as const;
   for (const end of ["fails", "ends"]) {
     company.beforeAnswer = () => {
       company.beforeAnswer = () => {};

@@ -43,8 +43,11 @@ test("a plugin gives an overlay's subnet, addresses and VIPs, and gets back what
   await scene.pass(3);
   assert.equal(company.calls.filter((call) => call.endsWith("10.77.1.8")).length, 1, "a refusal is final");
 
-  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "app", IPv4Address: "10.77.1.9" }] };
-  await scene.serve("web", { Replicas: 0, Sandbox });
+  const Container = {
+    Command: { Args: ["serve"] },
+    Networks: [{ Network: "app", IPv4Address: "10.77.1.9" }],
+  };
+  await scene.serve("web", { Replicas: 0, Container });
   const [vip = ""] = virtualTable.list(scene.manager.store).flatMap(({ vips }) => vips);
   const holds = () => [vip, "10.77.1.9", "10.77.1.7"].map((address) => company.given.has(address));
   await scene.pass(13);
@@ -272,9 +275,9 @@ test("a stack gets all its VIPs from a plugin that is slow", async () => {
   const scene = await company.scene(1);
   await create(scene, withIpam);
   company.beforeAnswer = () => scene.manager.clock.sleep(4000);
-  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "app" }] };
+  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "app" }] };
   const services = [1, 2, 3, 4, 5, 6].map((number) =>
-    ServiceSpec.parse({ Name: `s${number}`, Replicas: 0, Sandbox }),
+    ServiceSpec.parse({ Name: `s${number}`, Replicas: 0, Container }),
   );
   await scene.cluster.during(
     Services.of(scene.manager).deploy({ name: "s", networks: [], services, prune: false }),

@@ -32,6 +32,6 @@ test("endpoints get only the answered leases of their network that stay, the low
 test("a failure keeps the code of weft's errors, and blames the driver for all others", () => {
   assert.deepEqual([new WeftError("PLUGIN_UNREACHABLE", "gone"), "odd"].map(asFailure), [
     { code: "PLUGIN_UNREACHABLE", message: "gone" },
-    { code: "DRIVER_ANSWER", message: "odd" },
+    { code: "INVALID_DRIVER_RESPONSE", message: "odd" },
   ]);
 });

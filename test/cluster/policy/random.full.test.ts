@@ -120,7 +120,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
     network: string,
     labels: Record<string, string>,
   ): Promise<Party> => {
-    const container = new TestContainer(node, await node.client.sandbox(name));
+    const container = new TestContainer(node, await node.client.container(name));
     places.push(container);
     return {
       name,
@@ -142,7 +142,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
       `${engine} run -d ${options} ${engine === "weft" ? "--rootfs /var/lib/rootfs" : "box"} sleep 100000`,
     );
     await until(`weft knows the labels of ${name}`, async () =>
-      (await node.client.sandboxes()).some(({ Name, Labels }) => Name === name && "role" in Labels),
+      (await node.client.containers()).some(({ Name, Labels }) => Name === name && "role" in Labels),
     );
     parties.push(await partyOf(node, name, network, labels));
   }
@@ -151,7 +151,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
   const tasks: Party[] = [];
   for (const { Node } of await settled(one, "svc")) {
     const node = nodes.find(({ name }) => name === Node) ?? assert.fail();
-    for (const { Name } of await node.client.sandboxes({ filters: { label: ["weft.service=svc"] } }))
+    for (const { Name } of await node.client.containers({ filters: { label: ["weft.service=svc"] } }))
       if (!tasks.some(({ name }) => name === Name))
         tasks.push(await partyOf(node, Name, "app", { role: "api", "weft.service": "svc" }));
   }
@@ -230,7 +230,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
       const old = (await node.client.policies({ filters: { network: [policies[0]?.network ?? ""] } }))
         .map(({ Name }) => Name)
         .slice(policies.length);
-      assert.deepEqual((await node.client.applyPolicies({ Policies: policies })).Unreached, []);
+      assert.deepEqual((await node.client.applyPolicies({ Policies: policies })).UnreachableNodes, []);
       if (old.length > 0) await node.client.removePolicies({ Names: old });
     }
     const probes = ways.flatMap((way, at) => {

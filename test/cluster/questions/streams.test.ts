@@ -38,7 +38,7 @@ test("a ticket counts once, only for its node, and only while the manager waits"
   const scene = await greeters();
   const dial = (host: number, ticket: string) =>
     scene.cluster.during(scene.host(host).node.managers.at(scene.idOf(1)).dialBack(ticket, signal));
-  const refused = { code: "NOT_ASKED" };
+  const refused = { code: "UNEXPECTED_CONNECTION" };
   const awaited = scene.manager.dialBacks.expect(scene.idOf(2));
   await assert.rejects(dial(3, awaited.ticket), refused);
   await assert.rejects(dial(2, "0".repeat(64)), refused);
@@ -55,7 +55,10 @@ test("a node that refuses, lies or is silent gives one reason, and holds no plac
   scene.host(2).node.questions.answer(greeting, () => []);
   await assert.rejects(open(scene, 1, 2), { message: "cannot reach node host2: it has not connected" });
   await scene.host(3).powerOff();
-  await assert.rejects(open(scene, 1, 3), { code: "NODE_SILENT", message: /^cannot reach node host3: it / });
+  await assert.rejects(open(scene, 1, 3), {
+    code: "NODE_UNREACHABLE",
+    message: /^cannot reach node host3: it /,
+  });
   for (let count = 0; count < mostDialBacks; count++) scene.manager.dialBacks.expect(scene.idOf(2));
 });
 

@@ -106,7 +106,7 @@ function pinging(from: number, to: number) {
 async function waysFrom(number: number): Promise<Readonly<Record<string, string | undefined>>> {
   const { name, client } = node(number);
   return Object.fromEntries(
-    (await client.pingNodes()).filter(({ From }) => From === name).map(({ To, Way }) => [To, Way]),
+    (await client.pingNodes()).filter(({ From }) => From === name).map(({ To, Path }) => [To, Path]),
   );
 }
 

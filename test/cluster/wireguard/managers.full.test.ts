@@ -56,7 +56,7 @@ clusterTest(
     await one.ok("node", "promote", "node2");
     await until("both managers answer", () =>
       two.client.cluster().then(
-        ({ Quorum }) => Quorum.Reached && Quorum.Needed === 2,
+        ({ Quorum }) => Quorum.Reached && Quorum.Required === 2,
         () => false,
       ),
     );

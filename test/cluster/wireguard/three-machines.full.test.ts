@@ -39,7 +39,7 @@ test("a laptop joins two public machines and one at home, and runs an applicatio
         await run(`weft node add ${words}`);
       let ways = "";
       const talkDirectly = async () => {
-        ways = await run("weft node ls --format '{{.Hostname}} {{.Status}} {{.Way}}'");
+        ways = await run("weft node ls --format '{{.Hostname}} {{.Status}} {{.Path}}'");
         return /^b ready direct.*\nc ready direct/m.test(ways);
       };
       await until("all talk directly", talkDirectly, () => ways);

@@ -57,7 +57,7 @@ test("a connection to a published port of the host is judged by the container be
       "host:2 allowed",
       "host:1 allowed",
       "host:3 allowed",
-      "outside:1 allowed",
+      "external:1 allowed",
     ],
   );
   assert.equal(judged(scene, "10.1.0.2", "10.1.0.1", { port: 1 }), "host:1 denied");
@@ -95,5 +95,5 @@ test("a lookup is judged by the sandbox's egress, and a container that has left 
   scene.tables.removeEndpoint(idOf("db-app"));
   assert.equal(judged(scene, "203.0.113.1", "10.1.0.2"), "db:80 denied");
   scene.now = refusalSeconds * 1000;
-  assert.equal(judged(scene, "203.0.113.1", "10.1.0.2"), "outside:80 allowed");
+  assert.equal(judged(scene, "203.0.113.1", "10.1.0.2"), "external:80 allowed");
 });

@@ -42,7 +42,7 @@ function partsOf(fixture: ContainerFixture): PlannerInit {
 }
 
 containerTest("a plan contains only the request, not restarts that are due", async (fixture) => {
-  await fixture.manager.createSandbox(withCommand("flaky", { RestartPolicy: { Name: "always" } }), {
+  await fixture.manager.createContainer(withCommand("flaky", { RestartPolicy: { Name: "always" } }), {
     start: true,
   });
   fixture.commands.only().finish(1);
@@ -53,26 +53,26 @@ containerTest("a plan contains only the request, not restarts that are due", asy
     return Steps.filter(({ Step }) => Step === "start").map((step) => step.Object);
   };
   assert.deepEqual(await planned("/v1/networks", { Name: "web" }), []);
-  assert.deepEqual(await planned("/v1/sandboxes/flaky/start"), ["command of sandbox flaky"]);
+  assert.deepEqual(await planned("/v1/containers/flaky/start"), ["command of sandbox flaky"]);
   assert.equal(fixture.commands.running.size, 0);
 });
 
 containerTest("a plan refuses to create an overlay network", async (fixture) => {
   const Body = { Name: "app", Driver: "overlay" };
-  const { Answer } = await planRequest(partsOf(fixture), { Method: "POST", Path: "/v1/networks", Body });
-  assert.deepEqual(Answer, {
+  const { Response } = await planRequest(partsOf(fixture), { Method: "POST", Path: "/v1/networks", Body });
+  assert.deepEqual(Response, {
     code: "FEATURE_MISSING",
     message: "a dry run cannot change the cluster, because other hosts take part in it",
   });
 });
 
 containerTest("a plan lists each signal once", async (fixture) => {
-  await fixture.manager.createSandbox(withCommand("web"), { start: true });
+  await fixture.manager.createContainer(withCommand("web"), { start: true });
   const requests = [
-    ["DELETE", "/v1/sandboxes/web?force=true", "SIGKILL"],
-    ["POST", "/v1/sandboxes/web/kill", "SIGKILL"],
-    ["POST", "/v1/sandboxes/web/stop", "SIGTERM"],
-    ["POST", "/v1/sandboxes/web/restart", "SIGTERM"],
+    ["DELETE", "/v1/containers/web?force=true", "SIGKILL"],
+    ["POST", "/v1/containers/web/kill", "SIGKILL"],
+    ["POST", "/v1/containers/web/stop", "SIGTERM"],
+    ["POST", "/v1/containers/web/restart", "SIGTERM"],
   ] as const;
   for (const [Method, Path, signal] of requests) {
     const { Steps } = await planRequest(partsOf(fixture), { Method, Path });

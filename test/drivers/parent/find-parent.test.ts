@@ -75,18 +75,24 @@ const found: readonly (readonly [what: string, parent: string, answer: unknown])
   [
     "a missing VLAN sub-interface",
     "eth1.100",
-    { origin: "made", link: "eth1.100", mtu: 9000, vlan: { parent: "eth1", id: 100 }, ipv6Available: true },
+    {
+      origin: "created",
+      link: "eth1.100",
+      mtu: 9000,
+      vlan: { parent: "eth1", id: 100 },
+      ipv6Available: true,
+    },
   ],
   [
     "a missing VLAN sub-interface of a bridge port, which keeps sending its own frames to the bridge",
     "eth3.5",
-    { origin: "made", link: "eth3.5", mtu: 1500, vlan: { parent: "eth3", id: 5 }, ipv6Available: true },
+    { origin: "created", link: "eth3.5", mtu: 1500, vlan: { parent: "eth3", id: 5 }, ipv6Available: true },
   ],
   [
     "a missing VLAN sub-interface of a VLAN sub-interface",
     "eth0.10.30",
     {
-      origin: "made",
+      origin: "created",
       link: "eth0.10.30",
       mtu: 1500,
       vlan: { parent: "eth0.10", id: 30 },
@@ -96,7 +102,7 @@ const found: readonly (readonly [what: string, parent: string, answer: unknown])
   [
     "a VLAN sub-interface of weft's that no network uses any more",
     "eth1.7",
-    { origin: "made", link: "eth1.7", mtu: 9000, vlan: { parent: "eth1", id: 7 }, ipv6Available: true },
+    { origin: "created", link: "eth1.7", mtu: 9000, vlan: { parent: "eth1", id: 7 }, ipv6Available: true },
   ],
 ];
 
@@ -226,7 +232,7 @@ test("the mode and flag of other programs' links on a parent count", () => {
 
 test("networks share a VLAN sub-interface that weft creates, with the recorded facts", () => {
   const made = {
-    origin: "made",
+    origin: "created",
     link: "eth1.9",
     mtu: 4000,
     vlan: { parent: "eth1", id: 9 },
@@ -243,7 +249,7 @@ test("networks share a VLAN sub-interface that weft creates, with the recorded f
 test("a VLAN is found under any name of the link below it", () => {
   const altnames = { enp0s8: "eth1", enp0s9: "eth0" };
   const made = (link: string) =>
-    ({ origin: "made", link, mtu: 9000, vlan: { parent: "eth1", id: 9 }, ipv6Available: true }) as const;
+    ({ origin: "created", link, mtu: 9000, vlan: { parent: "eth1", id: 9 }, ipv6Available: true }) as const;
   assert.deepEqual(find("enp0s8.9", "macvlan", parentFacts({ ...host, altnames })), made("enp0s8.9"));
   const refusal = (id: number, parent: string, name: string) =>
     `PARENT_IN_USE: VLAN ${id} of ${parent} already exists as interface ${name}: use ${name} as parent`;

@@ -6,7 +6,7 @@ import type { HostLink } from "../../../src/facts/index.ts";
 import { hostLink, parentFacts } from "./parent-facts.ts";
 
 const made: ParentAnswer = {
-  origin: "made",
+  origin: "created",
   link: "eth0.10",
   mtu: 1500,
   vlan: { parent: "eth0", id: 10 },

@@ -90,7 +90,7 @@ suite("addresses", () => {
           ...options,
           ..."--rootfs / sleep 1000".split(" "),
         );
-      const addressOf = async (name: string) => (await daemon.client.sandbox(name)).Networks.net?.IPAddress;
+      const addressOf = async (name: string) => (await daemon.client.container(name)).Networks.net?.IPAddress;
       await run("fixed", "--ip", "10.9.0.2");
       await daemon.ok("stop", "-t", "0", "fixed");
       const others = ["a", "b", "c", "d"];

@@ -70,7 +70,7 @@ suite("attacks on an administrator's terminal", () => {
       await once(client.child.stdout ?? assert.fail("no output"), "data");
       client.child.kill("SIGSTOP");
       try {
-        const log = join(daemon.root, "containers", (await daemon.client.sandbox("loud")).Id, "log");
+        const log = join(daemon.root, "containers", (await daemon.client.container("loud")).Id, "log");
         await until(
           "nobody reads the command's output",
           stayed(() => statSync(log).size),

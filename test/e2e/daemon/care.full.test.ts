@@ -81,7 +81,7 @@ suite("the care of a host", () => {
       await daemon.start();
       assert.deepEqual(await names(daemon), ["before", "bridge", "host", "none"]);
       assert.deepEqual(await daemon.client.drift(), []);
-      assert.equal((await daemon.client.sandbox("web")).State.Running, true);
+      assert.equal((await daemon.client.container("web")).State.Running, true);
       for (const name of ["more", "and-more"]) await daemon.ok("network", "create", name);
       await daemon.kill("SIGTERM");
 

@@ -5,7 +5,7 @@ import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 const shell = (script: string) => ["busybox", "sh", "-c", script];
-const stateOf = async ({ client }: TestDaemon, name: string) => (await client.sandbox(name)).State;
+const stateOf = async ({ client }: TestDaemon, name: string) => (await client.container(name)).State;
 
 suite("commands by the command line", () => {
   test("run and exec return the command's exit status, and report their own errors", () =>

@@ -1,5 +1,5 @@
 import { WeftClient } from "../../../src/api/client/index.ts";
-import type { SandboxCreateInput } from "../../../src/api/index.ts";
+import type { ContainerCreateInput } from "../../../src/api/index.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
 /** The number of clients and of their sandboxes. */
@@ -30,7 +30,7 @@ export async function makeCrowd({ client, socketPath }: TestDaemon, options: Cro
       IPAM: { Config: [{ Subnet: `10.${i}.0.0/16` }] },
     });
   await byClients(socketPath, options, (one, i) =>
-    one.createSandbox(requestOf(options, i), {
+    one.createContainer(requestOf(options, i), {
       start: options.command !== undefined && options.started !== false,
     }),
   );
@@ -38,11 +38,11 @@ export async function makeCrowd({ client, socketPath }: TestDaemon, options: Cro
 
 /** Removes the sandboxes with as many clients, and then the networks. */
 export async function removeCrowd({ client, socketPath }: TestDaemon, options: CrowdOptions): Promise<void> {
-  await byClients(socketPath, options, (one, i) => one.removeSandbox(crowdName(i), { force: true }));
+  await byClients(socketPath, options, (one, i) => one.removeContainer(crowdName(i), { force: true }));
   for (let i = 0; i < options.networks; i++) await client.removeNetwork(`crowd${i}`);
 }
 
-function requestOf({ networks, firstPort, command }: CrowdOptions, i: number): SandboxCreateInput {
+function requestOf({ networks, firstPort, command }: CrowdOptions, i: number): ContainerCreateInput {
   return {
     Name: crowdName(i),
     Networks: [{ Network: `crowd${i % networks}` }],

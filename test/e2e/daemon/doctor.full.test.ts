@@ -54,18 +54,18 @@ test("doctor finds nothing wrong on a healthy host, and names what keeps the hos
       netns.exec("ip", "route", "replace", "default", "dev", name);
       assert.match(
         (await complaints(daemon)).join(),
-        new RegExp(`^way out: IPv4: ${name}, which belongs to weft`),
+        new RegExp(`^default route: IPv4: ${name}, which belongs to weft`),
       );
       netns.exec("ip", "route", "replace", ...byRouter);
 
       outside.exec("ip", "link", "set", "wire0", "down");
       const [noCarrier] = await complaints(daemon);
-      assert.match(noCarrier ?? "", /^way out: IPv4: up0, which has no carrier/);
+      assert.match(noCarrier ?? "", /^default route: IPv4: up0, which has no carrier/);
       outside.exec("ip", "link", "set", "wire0", "up");
 
       netns.exec("ip", "link", "set", "up0", "down");
       const [down, names] = await complaints(daemon);
-      assert.equal(down, "way out: no route leads to the Internet, and up0 is down");
+      assert.equal(down, "default route: no route leads to the Internet, and up0 is down");
       assert.match(names ?? "", /^external names: no answer from 192\.0\.2\.2/);
       netns.exec("ip", "link", "set", "up0", "up");
       netns.exec("ip", "route", "add", ...byRouter);
@@ -76,7 +76,7 @@ test("doctor finds nothing wrong on a healthy host, and names what keeps the hos
 test("a lost route and a VPN's rule before it are named, and the advice mends both", () =>
   withDaemon(async (daemon) => {
     const run = (command: string) => daemon.netns.exec("ip", ...command.split(" ").slice(1));
-    const ways = async () => (await complaints(daemon)).filter((one) => one.startsWith("way into"));
+    const ways = async () => (await complaints(daemon)).filter((one) => one.startsWith("route to"));
     run("ip link add tun0 up type bridge");
     run("ip route add 10.7.9.0/24 dev tun0 table 7");
     const { stderr } = await daemon.weft(
@@ -92,7 +92,7 @@ test("a lost route and a VPN's rule before it are named, and the advice mends bo
     await daemon.ok("run", "-d", "--network", "front", "--rootfs", "/", "sleep", "1000");
     assert.deepEqual(await ways(), []);
     run("ip route del 10.7.0.0/16");
-    assert.match((await ways()).join(), /^way into front: the host /);
+    assert.match((await ways()).join(), /^route to front: the host /);
     run("ip -4 route add 10.7.0.0/16 dev front");
     run("ip route add default dev tun0 table 52");
     run("ip rule add priority 5270 lookup 52");

@@ -27,7 +27,7 @@ test("a request that needs too many descriptors is refused with a message, leave
     await daemon.ok(
       ..."run -d --name few -p 20000-20009:20000-20009 --rootfs / busybox sleep 1000".split(" "),
     );
-    const names = (await daemon.client.sandboxes()).map(({ Name }) => Name);
+    const names = (await daemon.client.containers()).map(({ Name }) => Name);
     assert.deepEqual(names.sort(), ["before", "few"]);
     // The next daemon has the usual limit.
     await daemon.kill();

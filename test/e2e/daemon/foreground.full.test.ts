@@ -83,10 +83,10 @@ suite("commands in the foreground", () => {
       const runs = (program: string) => () => daemon.processes().some(({ what }) => what.includes(program));
       const stages: Readonly<Record<string, () => boolean | Promise<boolean>>> = {
         "weft is loading": () => true,
-        "the sandbox is recorded": async () => (await daemon.client.sandboxes()).length > 0,
+        "the sandbox is recorded": async () => (await daemon.client.containers()).length > 0,
         "conmon runs": runs("conmon"),
         "the OCI runtime runs": runs("runc"),
-        "the command runs": async () => (await daemon.client.sandboxes())[0]?.State === "running",
+        "the command runs": async () => (await daemon.client.containers())[0]?.State === "running",
       };
       for (const [stage, isReached] of Object.entries(stages)) {
         const weft = daemon.open("run", "--rm", "--rootfs", "/", "sleep", "1000");
@@ -106,7 +106,7 @@ suite("commands in the foreground", () => {
       const ended = await weft.end("typed\n");
       assert.deepEqual([ended.status, ended.stdout], [5, "ready\ntyped\n"]);
       await daemon.start();
-      const { State } = await daemon.client.sandbox("lasting");
+      const { State } = await daemon.client.container("lasting");
       assert.deepEqual([State.Status, State.ExitCode], ["exited", 5]);
     }));
 
@@ -155,7 +155,7 @@ suite("commands in the foreground", () => {
       await terminal.shows("one\none");
       terminal.type("\x18"); // ctrl-x
       await terminal.shows("left: 0");
-      assert.equal((await daemon.client.sandbox("box")).State.Running, true);
+      assert.equal((await daemon.client.container("box")).State.Running, true);
       terminal.type("two\n");
       await terminal.shows("two\ntwo");
     }));

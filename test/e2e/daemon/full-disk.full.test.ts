@@ -7,7 +7,7 @@ import { isWeftError } from "../../../src/core/index.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-const stateOf = async (daemon: TestDaemon, name: string) => (await daemon.client.sandbox(name)).State;
+const stateOf = async (daemon: TestDaemon, name: string) => (await daemon.client.container(name)).State;
 const filler = ({ root }: TestDaemon) => join(root, "filler");
 
 test("an end counts although the disk is full, and restarts continue when there is room", () =>
@@ -23,11 +23,11 @@ test("an end counts although the disk is full, and restarts continue when there 
           RestartPolicy: { Name: policy },
           Labels: { l: "x".repeat(60_000) }, // so that records this large do not fit into the free pages that the store may have
         };
-        await daemon.client.createSandbox(request, { start: true });
+        await daemon.client.createContainer(request, { start: true });
       }
       await fill(daemon);
       for (const name of ["job", "lasting"]) process.kill((await stateOf(daemon, name)).Pid, "SIGKILL");
-      assert.equal((await daemon.client.waitSandbox("job")).StatusCode, 137);
+      assert.equal((await daemon.client.waitContainer("job")).StatusCode, 137);
       assert.equal((await stateOf(daemon, "job")).Status, "exited");
       await until("the command waits for a restart", async () => {
         return (await stateOf(daemon, "lasting")).Status === "restarting";
@@ -39,7 +39,7 @@ test("an end counts although the disk is full, and restarts continue when there 
       rmSync(filler(daemon));
       await until("the command runs again", async () => (await stateOf(daemon, "lasting")).Running);
       await until("the network namespace of the ended command is gone", async () => {
-        return (await daemon.client.sandbox("job")).SandboxKey === "";
+        return (await daemon.client.container("job")).SandboxKey === "";
       });
     },
     { root: "disk/root", prepare: mountDisk },

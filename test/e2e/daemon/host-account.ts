@@ -3,7 +3,7 @@ import { existsSync, readdirSync } from "node:fs";
 import os from "node:os";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import type { Sandbox } from "../../../src/api/index.ts";
+import type { Container } from "../../../src/api/index.ts";
 import { inNetnsAt, isNetns } from "../../../src/kernel/netns.ts";
 import { linksIn } from "../test-host.ts";
 import { until } from "../until.ts";
@@ -14,16 +14,16 @@ import type { TestDaemon } from "./test-daemon.ts";
 export interface Account {
   /** The networks with a link of their own on the host, including `bridge`. */
   readonly networks: number;
-  readonly sandboxes: readonly Sandbox[];
+  readonly sandboxes: readonly Container[];
 }
 
 /** Reads the daemon's description of its networks and sandboxes. */
 export async function accountOf({ client }: TestDaemon): Promise<Account> {
   const networks = await client.networks();
-  const listed = await client.sandboxes({ all: true });
+  const listed = await client.containers({ all: true });
   return {
     networks: networks.filter(({ Driver }) => Driver === "bridge").length,
-    sandboxes: await askEach(listed, ({ Id }) => client.sandbox(Id)),
+    sandboxes: await askEach(listed, ({ Id }) => client.container(Id)),
   };
 }
 
@@ -73,7 +73,7 @@ export async function assertHostHolds(daemon: TestDaemon, { networks, sandboxes 
 }
 
 /** Checks that a sandbox's namespace has the addresses that the daemon describes, on the right links. */
-function assertAddresses({ Name, SandboxKey, Networks }: Sandbox): void {
+function assertAddresses({ Name, SandboxKey, Networks }: Container): void {
   const found = inNetnsAt(SandboxKey, () => os.networkInterfaces());
   const has = Object.entries(found).flatMap(([link, addresses = []]) =>
     addresses
@@ -86,7 +86,7 @@ function assertAddresses({ Name, SandboxKey, Networks }: Sandbox): void {
   assert.deepEqual(has.sort(), told.sort(), `the addresses of ${Name}`);
 }
 
-function assertPorts({ netns }: TestDaemon, sandboxes: readonly Sandbox[]): void {
+function assertPorts({ netns }: TestDaemon, sandboxes: readonly Container[]): void {
   const told = sandboxes.flatMap(({ Ports }) =>
     Object.entries(Ports).flatMap(([port, bindings]) =>
       bindings.map(({ HostIp, HostPort }) => `${port.slice(port.indexOf("/") + 1)} ${HostIp} ${HostPort}`),
@@ -114,7 +114,7 @@ function elementsOf(json: string, name: string): readonly string[] {
 }
 
 /** Checks that each running command has one process and one monitor, and that the daemon has no other processes. */
-async function assertProcesses(daemon: TestDaemon, sandboxes: readonly Sandbox[]): Promise<void> {
+async function assertProcesses(daemon: TestDaemon, sandboxes: readonly Container[]): Promise<void> {
   const told = sandboxes.filter(({ State }) => State.Running);
   const pids = new Set(told.map(({ State }) => State.Pid));
   const running = () =>
@@ -135,7 +135,7 @@ async function assertProcesses(daemon: TestDaemon, sandboxes: readonly Sandbox[]
   assert.deepEqual(found(), wanted);
 }
 
-function assertFiles({ root, run }: TestDaemon, all: readonly Sandbox[], open: readonly Sandbox[]): void {
+function assertFiles({ root, run }: TestDaemon, all: readonly Container[], open: readonly Container[]): void {
   const folders = entries(join(root, "files"));
   // A kill can come after the removal of a folder's files and before that of the folder itself.
   const full = folders.filter((name) => entries(join(root, "files", name)).length > 0);

@@ -38,7 +38,7 @@ test("restart policies wait for host resources that are late at boot", () =>
     renameSync(disk, `${disk}.away`);
     ip("link delete lan0");
     await daemon.start();
-    const stateOf = async (name: string) => (await daemon.client.sandbox(name)).State;
+    const stateOf = async (name: string) => (await daemon.client.container(name)).State;
     // A container can start without its host address or parent link; weft connects it when they appear.
     for (const name of ["bind", "device", "rootfs"])
       await until(`${name} fails to start`, async () => (await stateOf(name)).Error !== "");

@@ -12,7 +12,7 @@ test("container logs keep the newest lines, and stay bounded while the daemon is
     writeFileSync(input, "");
     const options = `--stop-timeout 0 --log-opt max-size=10k --log-opt max-file=3 -v ${input}:/input`;
     await daemon.ok(...`run -d --name app ${options} --rootfs / tail -n +1 -f /input`.split(" "));
-    const { LogPath } = await daemon.client.sandbox("app");
+    const { LogPath } = await daemon.client.container("app");
     const lines: string[] = [];
     const printLine = async () => {
       const line = String(lines.length).padEnd(1000, "."); // nine lines fill a file

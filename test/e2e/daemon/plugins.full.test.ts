@@ -91,7 +91,7 @@ suite("plugins for Docker", () => {
       await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
       const [endpoint = ""] = Object.keys(plugin.state.endpoints);
       const mac = `02${endpoint.slice(0, 10).replace(/../g, ":$&")}`;
-      const { net } = (await daemon.client.sandbox("web")).Networks;
+      const { net } = (await daemon.client.container("web")).Networks;
       assert.deepEqual([net?.IPAddress, net?.MacAddress], ["10.5.0.2", mac]);
       assert.match(await daemon.ok("exec", "web", "busybox", "ip", "link"), new RegExp(mac));
       await daemon.ok("rm", "-f", "web");
@@ -200,7 +200,7 @@ suite("plugins for Docker", () => {
       await until("weft has tried", () => daemon.log().includes("there is no plugin at"));
       await plugin.start();
       await until("web runs again", async () => {
-        const { Status, RestartCount } = (await daemon.client.sandbox("web")).State;
+        const { Status, RestartCount } = (await daemon.client.container("web")).State;
         return Status === "running" && RestartCount > 0;
       });
       const pinged = await daemon.ok("exec", "web", "busybox", "ping", "-c1", "10.77.0.1");

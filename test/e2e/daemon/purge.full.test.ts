@@ -38,7 +38,7 @@ suite("weft down --purge does not remove", () => {
       ]).end();
       assert.equal(refused.status, 1);
       assert.match(refused.stderr, new RegExp(`^weft: another controller \\(pid ${daemon.pid}\\)`, "m"));
-      assert.equal((await daemon.client.sandbox("box")).State.Running, true);
+      assert.equal((await daemon.client.container("box")).State.Running, true);
       assert.equal(await daemon.ok("drift"), "");
       // Names another root folder with the namespace of the running daemon.
       const empty = await new WeftProcess(join(other, "weft.sock"), [
@@ -56,7 +56,7 @@ suite("weft down --purge does not remove", () => {
       ]).end();
       assert.equal(empty.status, 1);
       assert.match(empty.stderr, new RegExp(`^weft: another controller \\(pid ${daemon.pid}\\)`, "m"));
-      assert.equal((await daemon.client.sandbox("box")).State.Running, true);
+      assert.equal((await daemon.client.container("box")).State.Running, true);
       assert.equal(await daemon.ok("drift"), "");
     }));
 
@@ -80,7 +80,7 @@ suite("weft down --purge does not remove", () => {
     withDaemon(
       async (daemon) => {
         await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
-        const { SandboxKey } = await daemon.client.sandbox("box");
+        const { SandboxKey } = await daemon.client.container("box");
         const namespace = statSync(SandboxKey).ino;
         await daemon.kill();
         await daemon.start();

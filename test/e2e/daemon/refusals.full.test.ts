@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
-import type { NetworkCreateInput, SandboxCreateInput } from "../../../src/api/index.ts";
+import type { ContainerCreateInput, NetworkCreateInput } from "../../../src/api/index.ts";
 import { type ErrorCode, isWeftError } from "../../../src/core/index.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
@@ -11,28 +11,28 @@ const onBridge = (facts: object) => ({ Networks: [{ Network: "bridge", ...facts 
 const onNet = (facts: object) => ({ Networks: [{ Network: "net", ...facts }], ...command() });
 
 /** Invalid sandboxes that are refused before anything is created, with and without start. */
-const sandboxes: readonly (readonly [SandboxCreateInput, ...Refused])[] = [
+const sandboxes: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
   [
     { Name: "a b" },
     "INVALID_NAME",
-    'invalid sandbox name "a b": it should be letters, digits, and _ . - after the first',
+    'invalid container name "a b": it should be letters, digits, and _ . - after the first',
   ],
   [
     { Name: "-x" },
     "INVALID_NAME",
-    'invalid sandbox name "-x": it should be letters, digits, and _ . - after the first',
+    'invalid container name "-x": it should be letters, digits, and _ . - after the first',
   ],
   [
     { Name: "x".repeat(129) },
     "INVALID_NAME",
-    "invalid sandbox name of 129 characters: it should have at most 128",
+    "invalid container name of 129 characters: it should have at most 128",
   ],
   [
     { NetworkMode: "foo" },
     "INVALID_OPTION",
-    'invalid network mode "foo": it should be host, none or container:SANDBOX',
+    'invalid network mode "foo": it should be host, none or container:CONTAINER',
   ],
-  [{ NetworkMode: "container:nobody", ...command() }, "SANDBOX_NOT_FOUND", "no such sandbox: nobody"],
+  [{ NetworkMode: "container:nobody", ...command() }, "CONTAINER_NOT_FOUND", "no such sandbox: nobody"],
   [
     { NetworkMode: "host", Netns: "/x" },
     "INVALID_OPTION",
@@ -64,8 +64,8 @@ const sandboxes: readonly (readonly [SandboxCreateInput, ...Refused])[] = [
         'sysctl "net.ipv4.ip_forward" not allowed in the network namespace of another sandbox',
       ],
     ] as const
-  ).map(([facts, words]): readonly [SandboxCreateInput, ...Refused] => [
-    { NetworkMode: "container:other", ...command(), ...(facts as SandboxCreateInput) },
+  ).map(([facts, words]): readonly [ContainerCreateInput, ...Refused] => [
+    { NetworkMode: "container:other", ...command(), ...(facts as ContainerCreateInput) },
     "INVALID_OPTION",
     words,
   ]),
@@ -215,7 +215,7 @@ const sandboxes: readonly (readonly [SandboxCreateInput, ...Refused])[] = [
 ];
 
 /** Sandboxes that can only be refused when they start, because the host refuses. */
-const starts: readonly (readonly [SandboxCreateInput, ...Refused])[] = [
+const starts: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
   [
     { Sysctls: { "net.nope.foo": "1" }, ...command() },
     "INVALID_OPTION",
@@ -268,7 +268,7 @@ const networks: readonly (readonly [NetworkCreateInput, ...Refused])[] = [
 async function stateOf(daemon: TestDaemon) {
   const { client, netns } = daemon;
   return {
-    sandboxes: (await client.sandboxes({ all: true })).map(({ Id }) => Id),
+    sandboxes: (await client.containers({ all: true })).map(({ Id }) => Id),
     networks: (await client.networks()).map(({ Id }) => Id),
     rules: netns.exec("nft", "list", "ruleset"),
     drift: await client.drift(),
@@ -303,29 +303,29 @@ suite("invalid requests to a daemon", () => {
       for (const [request, code, words] of sandboxes) {
         const named = { Name: "t", ...request };
         for (const start of [true, false])
-          await refusals.check(named, client.createSandbox(named, { start }), [code, words]);
+          await refusals.check(named, client.createContainer(named, { start }), [code, words]);
       }
       for (const [request, code, words] of starts)
-        await refusals.check(request, client.createSandbox(request, { start: true }), [code, words]);
+        await refusals.check(request, client.createContainer(request, { start: true }), [code, words]);
       for (const [request, code, words] of networks)
         await refusals.check(request, client.createNetwork(request), [code, words]);
       assert.deepEqual(refusals.others, []);
       assert.deepEqual(await stateOf(daemon), before);
       assert.doesNotMatch(daemon.log(), /removal-failed/);
       // A stopped sandbox cannot be connected to a network that would prevent its start.
-      await client.createSandbox({ Name: "closed", ...command() });
+      await client.createContainer({ Name: "closed", ...command() });
       for (const [network, facts, code] of [
         ["host", {}, "INVALID_OPTION"],
         ["none", {}, "INVALID_OPTION"],
         ["net", { IPv4Address: "x" }, "INVALID_ADDRESS"],
         ["bridge", {}, "ENDPOINT_EXISTS"],
       ] as const)
-        await refusals.check([network, facts], client.connect(network, { Sandbox: "closed", ...facts }), [
+        await refusals.check([network, facts], client.connect(network, { Container: "closed", ...facts }), [
           code,
           "",
         ]);
       assert.deepEqual(refusals.others, []);
-      assert.deepEqual((await client.sandbox("closed")).Config.Networks, [{ Network: "bridge" }]);
+      assert.deepEqual((await client.container("closed")).Config.Networks, [{ Network: "bridge" }]);
       await daemon.ok("rm", "closed");
       assert.deepEqual(await stateOf(daemon), before);
     }));

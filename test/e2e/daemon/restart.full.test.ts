@@ -11,8 +11,8 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** The state that must survive a restart. */
 async function facts({ client }: TestDaemon) {
-  const sandboxes = await client.sandboxes({ all: true });
-  const details = await Promise.all(sandboxes.map(({ Id }) => client.sandbox(Id)));
+  const sandboxes = await client.containers({ all: true });
+  const details = await Promise.all(sandboxes.map(({ Id }) => client.container(Id)));
   return details.map(({ Name, State, Networks, Ports, SandboxKey }) => ({
     Name,
     Pid: State.Pid,
@@ -28,7 +28,7 @@ async function events({ client }: TestDaemon, since: string | undefined, count: 
   try {
     for await (const event of client.events({ since })) if (found.push(event) === count) break;
   } catch (error) {
-    if (!isWeftError(error, "ANSWER_LOST")) throw error;
+    if (!isWeftError(error, "RESPONSE_LOST")) throw error;
   }
   return found;
 }
@@ -80,14 +80,14 @@ suite("a restart of the daemon", () => {
         "read x; exit 5",
       );
       await until("the command runs", async () => {
-        const listed = await daemon.client.sandboxes();
+        const listed = await daemon.client.containers();
         return listed.some(({ Name, State }) => Name === "front" && State === "running");
       });
       await daemon.kill();
       await daemon.start();
-      assert.equal((await daemon.client.sandbox("front")).State.Status, "running");
+      assert.equal((await daemon.client.container("front")).State.Status, "running");
       assert.equal((await running.end("go on\n")).status, 5);
-      assert.equal((await daemon.client.sandbox("front")).State.ExitCode, 5);
+      assert.equal((await daemon.client.container("front")).State.ExitCode, 5);
     }));
 
   test("commands that ended in the meantime are reported, and restarted if their policy says so", () =>
@@ -102,12 +102,12 @@ suite("a restart of the daemon", () => {
       await daemon.start();
       await until(
         "the command runs again",
-        async () => (await daemon.client.sandbox("lasting")).State.Running,
+        async () => (await daemon.client.container("lasting")).State.Running,
       );
-      const { Status, ExitCode } = (await daemon.client.sandbox("once")).State;
+      const { Status, ExitCode } = (await daemon.client.container("once")).State;
       assert.deepEqual({ Status, ExitCode }, { Status: "exited", ExitCode: 137 });
       assert.match(await daemon.ok("ps", "-a"), /Exited \(137\).* once/);
-      await assert.rejects(daemon.client.sandbox("gone"), { code: "SANDBOX_NOT_FOUND" });
+      await assert.rejects(daemon.client.container("gone"), { code: "CONTAINER_NOT_FOUND" });
     }));
 
   test("a client continues to follow events without gaps", () =>

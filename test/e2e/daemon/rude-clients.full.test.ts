@@ -162,12 +162,12 @@ suite("a daemon with badly behaved clients", () => {
         }
         for (const one of readers) one.child.kill("SIGKILL");
         for (const one of [...readers, ...starters.map(({ process }) => process)]) await one.end();
-        assert.equal((await daemon.client.sandbox("writer")).State.Running, true);
+        assert.equal((await daemon.client.container("writer")).State.Running, true);
         // The daemon finishes the work for disconnected clients, and others see the result.
-        const settled = async () => (await daemon.client.sandboxes({ all: true })).every(isSettled);
+        const settled = async () => (await daemon.client.containers({ all: true })).every(isSettled);
         await until("all started sandboxes are complete", settled);
         const { sandboxes } = await accountOf(daemon);
-        for (const { Name } of sandboxes) await daemon.ok("sandbox", "rm", "-f", Name);
+        for (const { Name } of sandboxes) await daemon.ok("container", "rm", "-f", Name);
       }),
     ));
 });

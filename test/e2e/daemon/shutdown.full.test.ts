@@ -14,5 +14,8 @@ test("weft down --shutdown ends all commands, and the next daemon follows their 
     await daemon.start();
     assert.match(await daemon.ok("logs", "db"), /saved/);
     assert.match(await daemon.ok("ps", "-a"), /Exited \(0\).* db$/m);
-    await until("web runs again", async () => (await daemon.client.sandbox("web")).State.RestartCount === 1);
+    await until(
+      "web runs again",
+      async () => (await daemon.client.container("web")).State.RestartCount === 1,
+    );
   }));

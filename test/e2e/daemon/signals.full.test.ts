@@ -56,12 +56,12 @@ suite("the daemon's signals", () => {
   test("SIGTERM, SIGINT and SIGHUP stop the daemon in order, and commands continue", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
-      const { Pid } = (await daemon.client.sandbox("box")).State;
+      const { Pid } = (await daemon.client.container("box")).State;
       for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) {
         assert.deepEqual(await daemon.end(signal), [0, null], signal);
         assert.match(daemon.log().trimEnd().split("\n").at(-1) ?? "", new RegExp(`"${signal}".*"ending"`));
         await daemon.start();
-        assert.equal((await daemon.client.sandbox("box")).State.Pid, Pid);
+        assert.equal((await daemon.client.container("box")).State.Pid, Pid);
       }
     }));
 
@@ -103,7 +103,7 @@ suite("the daemon's signals", () => {
           ),
         );
         await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
-        const { Pid } = (await daemon.client.sandbox("box")).State;
+        const { Pid } = (await daemon.client.container("box")).State;
         assert.notEqual(Pid, 0);
         const ended = once(child, "exit");
         child.kill("SIGTERM");

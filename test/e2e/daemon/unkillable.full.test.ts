@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import type { Sandbox } from "../../../src/api/index.ts";
+import type { Container } from "../../../src/api/index.ts";
 import { isWeftError, messageOf } from "../../../src/core/index.ts";
 import { seededFraction } from "../../seeded-random.ts";
 import { readStore, strayAddresses } from "../store-contents.ts";
@@ -37,7 +37,7 @@ interface Told {
   readonly pid: number;
   readonly startTicks: number | undefined;
   /** Undefined after a connection to another network, because the ports may then be published through that one. */
-  readonly Ports: Sandbox["Ports"] | undefined;
+  readonly Ports: Container["Ports"] | undefined;
 }
 
 /** A client: its confirmed state, and the operation that was not answered. */
@@ -67,9 +67,9 @@ class Client {
         await carryOut(client, operation);
         this.done(operation);
         if (touched !== undefined && this.state.boxes[touched]?.status === "running")
-          this.note(await client.sandbox(touched));
+          this.note(await client.container(touched));
       } catch (error) {
-        if (isWeftError(error, "ANSWER_LOST")) return;
+        if (isWeftError(error, "RESPONSE_LOST")) return;
         if (!isWeftError(error, "DAEMON_UNREACHABLE"))
           throw new Error(`${JSON.stringify(operation)} was refused: ${messageOf(error)}`, { cause: error });
         this.pending = undefined;
@@ -94,7 +94,7 @@ class Client {
   }
 
   /** Records the described state of a running command. */
-  note({ Name, State, Ports }: Sandbox): void {
+  note({ Name, State, Ports }: Container): void {
     this.told.set(Name, { pid: State.Pid, startTicks: startTicksOf(State.Pid), Ports });
   }
 }
@@ -112,7 +112,7 @@ async function found(daemon: TestDaemon, client: Client, { sandboxes }: Account)
   };
 }
 
-function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Sandbox): Box {
+function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Container): Box {
   const networks = (Config.Networks ?? []).map(({ Network }) => Network).sort();
   const isOpen = SandboxKey !== "";
   assert.equal(isOpen, Config.Command === undefined || State.Running, `${Name} is open while it runs`);

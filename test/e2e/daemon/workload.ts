@@ -144,26 +144,26 @@ export async function carryOut(client: WeftClient, operation: Operation): Promis
     case "run":
     case "create":
     case "open":
-      await client.createSandbox(requestOf(operation), { start: operation.do === "run" });
+      await client.createContainer(requestOf(operation), { start: operation.do === "run" });
       return;
     case "start":
-      return client.startSandbox(operation.box);
+      return client.startContainer(operation.box);
     case "stop":
-      return client.stopSandbox(operation.box, { timeout: 5 });
+      return client.stopContainer(operation.box, { timeout: 5 });
     case "kill":
-      await client.killSandbox(operation.box);
-      await client.waitSandbox(operation.box);
+      await client.killContainer(operation.box);
+      await client.waitContainer(operation.box);
       return;
     case "restart":
-      return client.restartSandbox(operation.box, { timeout: 5 });
+      return client.restartContainer(operation.box, { timeout: 5 });
     case "remove":
-      return client.removeSandbox(operation.box);
+      return client.removeContainer(operation.box);
     case "remove by force":
-      return client.removeSandbox(operation.box, { force: true });
+      return client.removeContainer(operation.box, { force: true });
     case "connect":
-      return client.connect(operation.network, { Sandbox: operation.box });
+      return client.connect(operation.network, { Container: operation.box });
     case "disconnect":
-      return client.disconnect(operation.network, { Sandbox: operation.box });
+      return client.disconnect(operation.network, { Container: operation.box });
   }
 }
 

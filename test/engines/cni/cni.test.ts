@@ -4,17 +4,17 @@ import path from "node:path";
 import { test } from "node:test";
 import {
   Attach,
+  type Container,
+  ContainerCreate,
   containerLabel,
   type EndpointConfig,
-  type Sandbox,
-  SandboxCreate,
 } from "../../../src/api/index.ts";
 import { runPlugin } from "../../../src/cli/plugins.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import {
   type AllOperations,
   sampleEndpoint as endpoint,
-  sampleSandbox,
+  sampleContainer,
   sampleSummary,
 } from "../../api/fake-service.ts";
 import { weft } from "../../cli/cli-fixture.ts";
@@ -25,11 +25,11 @@ const netns = "/run/netns/netns-6b0b";
 const environment = { CNI_CONTAINERID: container, CNI_IFNAME: "eth0", CNI_NETNS: netns };
 
 /** The sandbox of the container, on the network `app`. */
-const sandbox: Sandbox = {
-  ...sampleSandbox,
+const sandbox: Container = {
+  ...sampleContainer,
   Name: "web",
   Labels: { [containerLabel]: container },
-  Config: SandboxCreate.parse({
+  Config: ContainerCreate.parse({
     Name: "web",
     Netns: netns,
     Labels: { [containerLabel]: container },
@@ -38,10 +38,10 @@ const sandbox: Sandbox = {
   Networks: { app: endpoint },
 };
 
-const none: Partial<AllOperations> = { sandboxes: () => [], attachContainer: async () => endpoint };
-const there = (one: Sandbox): Partial<AllOperations> => ({
-  sandboxes: () => [sampleSummary],
-  sandbox: async () => one,
+const none: Partial<AllOperations> = { containers: () => [], createAttachment: async () => endpoint };
+const there = (one: Container): Partial<AllOperations> => ({
+  containers: () => [sampleSummary],
+  container: async () => one,
 });
 
 /** Sends a CNI request. Returns the answer, and the requests that change something. */
@@ -60,7 +60,7 @@ async function cni(
     input: JSON.stringify({ cniVersion: "1.0.0", name: "app", type: "weft-cni", ...config }),
   });
   assert.equal(stderr, "");
-  const changes = calls.filter(([name]) => !["sandboxes", "sandbox", "network", "drift"].includes(name));
+  const changes = calls.filter(([name]) => !["containers", "container", "network", "drift"].includes(name));
   return { status, answer: stdout === "" ? undefined : JSON.parse(stdout), changes };
 }
 
@@ -144,7 +144,7 @@ for (const [engine, [request, { endpoint: own, ...expected }]] of Object.entries
       ...own,
     };
     assert.deepEqual(changes, [
-      ["attachContainer", Attach.parse({ ...expected, Container: id, Netns, Endpoint })],
+      ["createAttachment", Attach.parse({ ...expected, Container: id, Netns, Endpoint })],
     ]);
   });
 
@@ -171,7 +171,7 @@ test("the result has the format of the configuration's version, after the result
   });
 });
 
-const detached = ["detachContainer", { Container: container, Interface: "eth0" }];
+const detached = ["removeAttachment", { Container: container, Interface: "eth0" }];
 
 test("DEL detaches the container, also without a namespace", async () => {
   assert.deepEqual(await cni("DEL", { env: { CNI_NETNS: "" } }), {
@@ -184,7 +184,7 @@ test("DEL detaches the container, also without a namespace", async () => {
 test("GC removes the containers that the engine does not list and whose namespace is gone", async () => {
   const alive = { ...sandbox, Config: { ...sandbox.Config, Netns: "/proc/self/ns/net" } };
   const listed = { "cni.dev/valid-attachments": [{ containerID: container, ifname: "eth0" }] };
-  const changesOf = async (one: Sandbox, config: object) =>
+  const changesOf = async (one: Container, config: object) =>
     (await cni("GC", { service: there(one), config: { cniVersion: "1.1.0", ...config } })).changes;
   assert.deepEqual(await changesOf(sandbox, listed), []);
   assert.deepEqual(await changesOf(alive, {}), []);
@@ -206,7 +206,7 @@ test("errors have the codes of the specification", async () => {
   const fails = (error: WeftError) => ({
     ...none,
     network: () => Promise.reject(error),
-    attachContainer: () => Promise.reject(error),
+    createAttachment: () => Promise.reject(error),
   });
   const full = fails(new WeftError("NO_AVAILABLE_ADDRESSES", "the pool is full"));
   const missing = fails(new WeftError("NETWORK_NOT_FOUND", "network app not found"));
@@ -226,7 +226,7 @@ test("errors have the codes of the specification", async () => {
     assert.equal(status, 1);
     assert.match(answer.msg, message);
     assert.equal(answer.code, code, answer.msg);
-    assert.ok(changes.every(([name]) => name === "attachContainer"));
+    assert.ok(changes.every(([name]) => name === "createAttachment"));
   }
 });
 

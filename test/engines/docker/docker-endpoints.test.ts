@@ -184,7 +184,7 @@ for (const [event, attributes] of [
       const { name, aliases } = host.controller.sandbox("web").endpoints()[0]?.record() ?? {};
       assert.deepEqual([name, aliases, host.logged], ["web", ["web", "www", "myhost"], []]);
       // The former name is free.
-      await host.containers.manager.createSandbox(
+      await host.containers.manager.createContainer(
         request({ Name: "docker-a1", Networks: [{ Network: "app" }] }),
         { start: false },
       );
@@ -217,7 +217,7 @@ dockerTest(
 );
 
 dockerTest("a container whose name a container of weft has gets a longer one", async (docker, host) => {
-  await host.containers.manager.createSandbox(request({ Name: "web" }), { start: false });
+  await host.containers.manager.createContainer(request({ Name: "web" }), { start: false });
   await docker.connect();
   host.engine.containers.set("c1", inspected("web"));
   host.engine.emit("container", "start", "c1");
@@ -246,14 +246,14 @@ dockerTest(
   async (docker, host) => {
     const { ids } = await docker.connect();
     await assert.rejects(
-      host.containers.manager.removeSandbox("docker-a1", { force: false }),
+      host.containers.manager.removeContainer("docker-a1", { force: false }),
       /use docker rm/,
     );
     await assert.rejects(
-      host.networks.disconnect("app", { Sandbox: "docker-a1", Force: false }),
+      host.networks.disconnect("app", { Container: "docker-a1", Force: false }),
       /use docker network disconnect/,
     );
-    await host.networks.disconnect("app", { Sandbox: "docker-a1", Force: true });
+    await host.networks.disconnect("app", { Container: "docker-a1", Force: true });
     await host.engine.plugin("NetworkDriver.DeleteEndpoint", ids);
     assert.deepEqual(host.containers.modelled(), []);
   },

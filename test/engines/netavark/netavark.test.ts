@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { test } from "node:test";
-import { Attach, NetworkCreate, type SandboxEndpoint } from "../../../src/api/index.ts";
+import { Attach, type ContainerEndpoint, NetworkCreate } from "../../../src/api/index.ts";
 import { runPlugin } from "../../../src/cli/plugins.ts";
 import { WeftError, weftVersion } from "../../../src/core/index.ts";
 import { type AllOperations, sampleNetwork } from "../../api/fake-service.ts";
@@ -43,7 +43,7 @@ const setup = {
   },
 };
 
-const endpoint: SandboxEndpoint = {
+const endpoint: ContainerEndpoint = {
   NetworkID: "2e".repeat(32),
   EndpointID: "3d".repeat(32),
   Gateway: "10.55.0.1",
@@ -68,12 +68,12 @@ async function netavark(args: readonly string[], message: object, service: Parti
     input: JSON.stringify(message),
   });
   assert.equal(stderr, "");
-  const changes = calls.filter(([name]) => !["sandboxes", "sandbox", "network"].includes(name));
+  const changes = calls.filter(([name]) => !["containers", "container", "network"].includes(name));
   return { status, answer: stdout === "" ? undefined : JSON.parse(stdout), changes };
 }
 
 test("setup attaches the container, and teardown detaches it", async () => {
-  const service = { attachContainer: async () => endpoint };
+  const service = { createAttachment: async () => endpoint };
   const { status, answer, changes } = await netavark(["setup", netns], setup, service);
   assert.equal(status, 0);
   assert.deepEqual(answer, {
@@ -98,16 +98,16 @@ test("setup attaches the container, and teardown detaches it", async () => {
       DriverOpts: { "com.docker.network.endpoint.ifname": "eth0" },
     },
   });
-  assert.deepEqual(changes, [["attachContainer", request]]);
+  assert.deepEqual(changes, [["createAttachment", request]]);
 
   const withDns = { ...setup, network_options: { ...setup.network_options, options: { dns: "192.0.2.53" } } };
   assert.deepEqual((await netavark(["setup", netns], withDns, service)).changes, [
-    ["attachContainer", { ...request, Dns: ["192.0.2.53"] }],
+    ["createAttachment", { ...request, Dns: ["192.0.2.53"] }],
   ]);
   assert.deepEqual(await netavark(["teardown", netns], setup, {}), {
     status: 0,
     answer: undefined,
-    changes: [["detachContainer", { Container: container, Interface: "eth0" }]],
+    changes: [["removeAttachment", { Container: container, Interface: "eth0" }]],
   });
 });
 

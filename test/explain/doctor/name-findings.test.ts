@@ -15,7 +15,7 @@ test("a container is named if a service of its network has its name or its alias
 
   await scene.serve("db");
   const Networks = [{ Network: "front", Aliases: ["www"] }];
-  await scene.serve("web", { Sandbox: { Command: { Args: ["serve"] }, Hostname: "web", Networks } });
+  await scene.serve("web", { Container: { Command: { Args: ["serve"] }, Hostname: "web", Networks } });
   // An engine calls a task's host name an alias.
   const task =
     controller

@@ -37,35 +37,35 @@ const table: readonly (readonly [
   ways: Parameters<typeof found>[0],
   expected: readonly RegExp[],
 ])[] = [
-  ["a router", { 4: { link: eth0, gateway } }, [/^way out: IPv4 ok: eth0, by 192\.0\.2\.1$/]],
-  ["only IPv6", { 6: { link: eth0, gateway: router6 } }, [/^way out: IPv6 ok: eth0, by fe80::1$/]],
-  ["a tunnel", { 4: { link: { ...eth0, kind: "wireguard" } } }, [/^way out: IPv4 ok: eth0$/]],
+  ["a router", { 4: { link: eth0, gateway } }, [/^default route: IPv4 ok: eth0, by 192\.0\.2\.1$/]],
+  ["only IPv6", { 6: { link: eth0, gateway: router6 } }, [/^default route: IPv6 ok: eth0, by fe80::1$/]],
+  ["a tunnel", { 4: { link: { ...eth0, kind: "wireguard" } } }, [/^default route: IPv4 ok: eth0$/]],
   [
     "a cable that is not plugged in, and IPv6 by another link",
     { 4: { link: { ...eth0, running: false }, gateway }, 6: { link: eth0, gateway: router6 } },
-    [/^way out: IPv4 problem: eth0, which has no carrier/, /^way out: IPv6 ok/],
+    [/^default route: IPv4 problem: eth0, which has no carrier/, /^default route: IPv6 ok/],
   ],
   [
     "a default route on the host's end of a sandbox's interface",
     { 4: { link: { ...eth0, name: "veth1", kind: "veth", ours: true } } },
-    [/^way out: IPv4 problem: veth1, which belongs to weft/],
+    [/^default route: IPv4 problem: veth1, which belongs to weft/],
   ],
   [
     "a default route on a bridge of weft without a router",
     { 4: { link: { ...eth0, name: "br-1", kind: "bridge", ours: true } } },
-    [/^way out: IPv4 problem: br-1, which belongs to weft/],
+    [/^default route: IPv4 problem: br-1, which belongs to weft/],
   ],
   [
     "a router in a sandbox or behind a bridge of weft",
     { 4: { link: { ...eth0, name: "br-1", kind: "bridge", ours: true }, gateway } },
-    [/^way out: IPv4 ok/],
+    [/^default route: IPv4 ok/],
   ],
   [
     "no DHCP server",
     { 4: { link: eth0, source: parseAddress("169.254.7.7") } },
-    [/^way out: IPv4 problem: eth0, which has only the automatic address 169\.254\.7\.7/],
+    [/^default route: IPv4 problem: eth0, which has only the automatic address 169\.254\.7\.7/],
   ],
-  ["no default route", {}, [/^way out warning: no route leads to the Internet/]],
+  ["no default route", {}, [/^default route warning: no route leads to the Internet/]],
 ];
 
 for (const [what, ways, expected] of table)
@@ -76,7 +76,7 @@ for (const [what, ways, expected] of table)
   });
 
 test("the way out: an interface that is down", () => {
-  assert.match(found({}, { down: ["eth1"] }).join(), /^way out problem: .* eth1 is down$/);
+  assert.match(found({}, { down: ["eth1"] }).join(), /^default route problem: .* eth1 is down$/);
 });
 
 test("each link that does not forward is named while the host forwards", () => {

@@ -37,7 +37,7 @@ test("a manager tells of its leader, and of nodes, keys, services and tasks", as
   const services = Services.of(manager);
   const spec = ServiceSpec.parse({
     Name: "web",
-    Sandbox: { Command: { Args: ["serve"] } },
+    Container: { Command: { Args: ["serve"] } },
     Constraints: ["node.role==manager"],
   });
   const created = await historyOf(services.create(spec));
@@ -72,7 +72,7 @@ test("a loss is one event, its report reaches the peer, and it ends with its rep
   assert.deepEqual(await report("out"), ["node probes-lost host1"]);
   assert.equal(one.node.records.all(troubleTable).size, 1);
   assert.deepEqual(await report("unknown"), []);
-  assert.match((await report()).join(), /^node probes-pass/);
+  assert.match((await report()).join(), /^node probes-recovered/);
   await report("out");
   await historyOf(one.node.manager.removeNode(two.node.records.joined.node), 70);
   assert.deepEqual(troubleTable.list(one.node.manager.store), []);
@@ -88,7 +88,7 @@ async function twoLogs() {
   }));
   assert.ok(own && other);
   answerEvents(other);
-  const happen = async ({ events }: typeof own, names: string, Type: Event["Type"] = "sandbox") => {
+  const happen = async ({ events }: typeof own, names: string, Type: Event["Type"] = "container") => {
     for (const Name of names.split(","))
       events.add({ Type, Action: "start", Actor: { Id: "", Name, Attributes: { node: "forged" } } });
     await cluster.time.run(1000);

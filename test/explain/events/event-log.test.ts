@@ -110,13 +110,13 @@ suite("the event log", () => {
     };
     assert.deepEqual(await named({ event: ["destroy"], network: ["a"] }), ["a destroy"]);
     assert.deepEqual(await named({ network: ["id-b"] }), ["b destroy"]);
-    assert.deepEqual(await named({ type: ["sandbox"] }), []);
-    log.add({ Type: "sandbox", Action: "start", Actor: { Id: "1f", Name: "web" } });
+    assert.deepEqual(await named({ type: ["container"] }), []);
+    log.add({ Type: "container", Action: "start", Actor: { Id: "1f", Name: "web" } });
     assert.deepEqual(await named({ type: ["container"] }), ["web start"]);
     assert.deepEqual(await named({ container: ["web"] }), ["web start"]);
     assert.throws(
       () => log.follow(query({ filters: { type: ["bogus"] } })),
-      /one of network, policy, sandbox, host/,
+      /one of network, policy, container, host/,
     );
     assert.throws(() => log.follow(query({ filters: { colour: ["red"] } })), { code: "INVALID_OPTION" });
   });

@@ -11,7 +11,7 @@ test("each node has figures about itself, and a manager also about nodes and ser
   const [from, to] = [one.node.questions.own, two.node.questions.own];
   const spec = ServiceSpec.parse({
     Name: "web",
-    Sandbox: { Command: { Args: ["serve"] } },
+    Container: { Command: { Args: ["serve"] } },
     Replicas: 3,
     MaxReplicasPerNode: 1,
   });
@@ -29,7 +29,7 @@ test("each node has figures about itself, and a manager also about nodes and ser
       .map(({ name, labels = {}, value }) => [name, ...Object.values(labels), value].join(" "));
 
   const ofNode = [
-    ...["cluster_connected 1", "gossip_members alive 2", "gossip_members silent 1"],
+    ...["cluster_connected 1", "gossip_members alive 2", "gossip_members unreachable 1"],
     ...["probe_losses 1", "probe_lost host1 host2 4789/udp 1", "probe_round_trip_seconds host2 0.002"],
   ];
   assert.deepEqual(linesOf(two), ofNode);

@@ -4,18 +4,18 @@ import { containerTest, withCommand } from "../../containers/container-fixture.t
 import { testJobs } from "../../core/job-fixture.ts";
 
 containerTest("the metrics and doctor list a job while it fails", async ({ world, registry, manager }) => {
-  await manager.createSandbox(withCommand("web"), { start: true });
+  await manager.createContainer(withCommand("web"), { start: true });
   const { controller } = world;
   const jobs = testJobs();
   const metrics = new DaemonMetrics(() =>
     hostMetrics({ controller, registry, jobs, node: { droppedEntries: 0 } }),
   );
   const lines = async () =>
-    (await metrics.text()).match(/^weft_(jobs_failing|sandboxes\{status="running).*/gm);
+    (await metrics.text()).match(/^weft_(jobs_failing|containers\{status="running).*/gm);
   const job = jobs.group(new AbortController().signal, "cluster").add("keys");
   job.fail(new Error("no quorum"));
   assert.deepEqual(await lines(), [
-    'weft_sandboxes{status="running"} 1',
+    'weft_containers{status="running"} 1',
     'weft_jobs_failing{component="",name=""} 0',
     'weft_jobs_failing{component="cluster",name="keys"} 1',
   ]);
@@ -36,7 +36,7 @@ containerTest("the metrics and doctor list a job while it fails", async ({ world
   assert.deepEqual([finding?.Level, finding?.Found], ["problem", "no quorum"]);
   job.succeed();
   assert.deepEqual(await lines(), [
-    'weft_sandboxes{status="running"} 1',
+    'weft_containers{status="running"} 1',
     'weft_jobs_failing{component="",name=""} 0',
   ]);
 });

@@ -21,7 +21,9 @@ labTest("each cause is produced in a lab and named rightly", async (scene) => {
   for (const { trace: words, steps } of workingWays.filter(({ trace }) => isWanted(trace))) {
     const trace = await lab.trace(words);
     traces.set(words, trace);
-    const found = trace.Hops.map(({ Place, Step }) => `${Place.replace(/\..*/, "")} ${Step}`).join(", ");
+    const found = trace.Hops.map(({ Namespace, Step }) => `${Namespace.replace(/\..*/, "")} ${Step}`).join(
+      ", ",
+    );
     if (!trace.Reachable || !steps.test(found)) wrong.push(`${words}: ${found}: ${wordsOf(trace)}`);
   }
   for (const breakage of [...catalogue, ...neighbours].filter(({ name }) => isWanted(name))) {

@@ -33,7 +33,7 @@ labTest("a trace and the nodes' probes follow ESP", async (scene) => {
   const wrong: string[] = [];
   const expect = async (pattern: RegExp, more = {}) => {
     const found = await trace(more);
-    const words = `${wordsOf(found)} ${found.Hops.map(({ Place, Step }) => `${Place} ${Step}`).join(", ")}`;
+    const words = `${wordsOf(found)} ${found.Hops.map(({ Namespace, Step }) => `${Namespace} ${Step}`).join(", ")}`;
     if (!pattern.test(words)) wrong.push(words);
   };
   const lostPorts = async () =>

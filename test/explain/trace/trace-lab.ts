@@ -169,8 +169,8 @@ export class TraceLab {
 }
 
 /** Returns what a trace says, as {@link Breakage.says} has it. */
-export function wordsOf({ Hops, Verdict, Advice, AlsoFound }: Trace): string {
-  return `${Hops.at(-1)?.Place}: ${[Verdict, Advice, ...AlsoFound].join(" ")}`;
+export function wordsOf({ Hops, Verdict, Advice, OtherFindings }: Trace): string {
+  return `${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`;
 }
 
 function entriesOf(commands: Commands = {}): readonly (readonly [PlaceName, string])[] {
@@ -189,7 +189,7 @@ async function variablesOf(
   { a, b, d, e, g }: Readonly<Record<"a" | "b" | "d" | "e" | "g", TestContainer>>,
 ) {
   const app = await node1.client.network("app", { verbose: true });
-  const [task] = await node2.client.sandboxes({ filters: { name: ["front"] } });
+  const [task] = await node2.client.containers({ filters: { name: ["front"] } });
   const hostEnd = async (container: TestContainer) => {
     const [, index] = /@if(\d+)/.exec(await container.exec("ip", "link", "show", "eth0")) ?? [];
     return (
@@ -205,12 +205,12 @@ async function variablesOf(
       E4: e.address("ipv4"),
       G4: g.address("ipv4"),
     },
-    BMAC: (await node2.client.sandbox("b")).Networks.app?.MacAddress ?? assert.fail(),
+    BMAC: (await node2.client.container("b")).Networks.app?.MacAddress ?? assert.fail(),
     DEND: await hostEnd(d),
     BRIDGE: app.Interface ?? assert.fail(),
     TUNNEL: `vx-${app.Id.slice(0, 12)}`,
     VNI: app.Options["com.docker.network.driver.overlay.vxlanid_list"] ?? assert.fail(),
     VIP: (await node1.client.service("api")).VirtualIPs.app?.[0] ?? assert.fail(),
-    TASK: `/proc/${node2.pid}/root${(await node2.client.sandbox(task?.Name ?? "")).SandboxKey}`,
+    TASK: `/proc/${node2.pid}/root${(await node2.client.container(task?.Name ?? "")).SandboxKey}`,
   };
 }

@@ -16,18 +16,18 @@ test("most causes have a recording; the others send no probe", () => {
 
 for (const { name, evidence } of recorded)
   test(`the verdict on a recorded probe: ${name}`, () => {
-    const { Reachable, Cause, Verdict, Advice, AlsoFound, Hops } = judge(evidence, false);
+    const { Reachable, Cause, Verdict, Advice, OtherFindings, Hops } = judge(evidence, false);
     const breakage = [...catalogue, ...neighbours].find((one) => one.name === name);
     assert.equal(Cause, breakage?.cause);
     assert.equal(Reachable, breakage === undefined);
     // The count of the probes, the name and the proxy are added around the verdict.
     const says = new RegExp(breakage?.says.source.replace(/\.\*6 probes.*/, "") ?? "");
-    assert.match(`${Hops.at(-1)?.Place}: ${[Verdict, Advice, ...AlsoFound].join(" ")}`, says);
+    assert.match(`${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`, says);
     const steps = workingWays
       .find(({ trace }) => trace === name)
       ?.steps.source.replace(/^\^(\w+ name|.* proxy), /, "^");
     assert.match(
-      Hops.map(({ Place, Step }) => `${Place.replace(/\..*/, "")} ${Step}`).join(", "),
+      Hops.map(({ Namespace, Step }) => `${Namespace.replace(/\..*/, "")} ${Step}`).join(", "),
       new RegExp(steps ?? ""),
     );
   });
@@ -35,9 +35,11 @@ for (const { name, evidence } of recorded)
 // `npm test -- --update trace/verdict` writes the file anew. Read the difference in review.
 test("each recorded probe is told in the same words as before", () => {
   const texts = recorded.map(({ name, evidence }) => {
-    const { Reachable, Hops, Verdict, Advice, AlsoFound } = judge(evidence, false);
-    const hops = Hops.slice(Reachable ? 0 : -2).map(({ Place, Step, Text }) => `  ${Place} ${Step}: ${Text}`);
-    return [`# ${name}`, ...hops, Verdict, Advice, ...AlsoFound].filter(Boolean).join("\n");
+    const { Reachable, Hops, Verdict, Advice, OtherFindings } = judge(evidence, false);
+    const hops = Hops.slice(Reachable ? 0 : -2).map(
+      ({ Namespace, Step, Text }) => `  ${Namespace} ${Step}: ${Text}`,
+    );
+    return [`# ${name}`, ...hops, Verdict, Advice, ...OtherFindings].filter(Boolean).join("\n");
   });
   const [file, text] = [join(repositoryFolder(), "test/fixtures/verdicts.txt"), `${texts.join("\n\n")}\n`];
   if (process.env.WEFT_UPDATE_SCENARIOS !== undefined) writeFileSync(file, text);
@@ -61,8 +63,8 @@ test("a comparison with the plan that has not ended never counts as one that has
     const evidence = recordingOf(name);
     const whole = judge(evidence, false);
     for (const { report } of evidence.nodes) delete report?.drift;
-    const { Reachable, Cause, Verdict, Advice, AlsoFound } = judge(evidence, false);
-    const words = [Verdict, Advice, ...AlsoFound].join(" ");
+    const { Reachable, Cause, Verdict, Advice, OtherFindings } = judge(evidence, false);
+    const words = [Verdict, Advice, ...OtherFindings].join(" ");
     assert.ok([whole.Cause, "not-seen"].includes(Cause), `${name}: ${words}`);
     if (!Reachable) assert.match(words, /may differ from weft's plan|--repair` on node/, name);
     assert.doesNotMatch(words, /does not masquerade|it has the option enable_icc/, name);
@@ -104,8 +106,8 @@ test("lists drift on node3 when the advice is to repair node30", () => {
     { ...blamed, name: "node30" },
     { ...other, name: "node3" },
   ];
-  const { Advice, AlsoFound } = judge({ ...evidence, nodes }, false);
+  const { Advice, OtherFindings } = judge({ ...evidence, nodes }, false);
   assert.match(Advice, /node30/);
-  assert.equal(AlsoFound.length, 1);
-  assert.match(AlsoFound.join(), /node3\b.*link host weft7/);
+  assert.equal(OtherFindings.length, 1);
+  assert.match(OtherFindings.join(), /node3\b.*link host weft7/);
 });

@@ -63,10 +63,10 @@ test("the verdict says why the other node was not seen", () => {
     const nodes = evidence.nodes.map((node, at) =>
       at === 0 ? node : { ...node, report: undefined, failure, needsManager },
     );
-    const { Verdict, Advice, AlsoFound } = judge({ ...evidence, nodes }, false);
+    const { Verdict, Advice, OtherFindings } = judge({ ...evidence, nodes }, false);
     assert.ok(Verdict.endsWith(`to node2, and what became of it there was not seen: ${failure}.`), Verdict);
     assert.match(Advice, advice);
-    assert.deepEqual(AlsoFound, []);
+    assert.deepEqual(OtherFindings, []);
   }
 });
 

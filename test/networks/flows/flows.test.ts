@@ -156,7 +156,7 @@ test("filters take names, services, slots, addresses and ports", () => {
     ],
   ];
   assert.deepEqual([right.filter((one) => !passes(one)), wrong.filter(passes)], [[], []]);
-  const lookup = { Kind: "outside", Name: "a.org", Address: "" } as const;
+  const lookup = { Kind: "external", Name: "a.org", Address: "" } as const;
   assert.ok(flowFilter({ denied: false, network: "app" })({ ...sampleFlow, From: lookup }));
   assert.ok(
     flowFilter({ denied: false, network: "app", port: "5432" })({

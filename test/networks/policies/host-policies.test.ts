@@ -18,8 +18,8 @@ test("when apply returns, all nodes that answer enforce the policy, and the othe
   assert.deepEqual(await apply([dbPolicy]), {
     Changes: [{ Name: "db", Action: "created" }],
     Warnings: [],
-    Unreached: [],
-    Cut: [],
+    UnreachableNodes: [],
+    DroppedFlows: [],
   });
   assert.deepEqual([closedOn(1), closedOn(2)], [[address("db")], [address("db")]]);
   assert.deepEqual(worker.policies.policy("db"), {
@@ -48,8 +48,8 @@ test("when apply returns, all nodes that answer enforce the policy, and the othe
 
   await worker.kill();
   await scene.pass(20);
-  const { Unreached } = await during(manager.policies.removePolicies(["db"]));
-  assert.deepEqual([Unreached.map(({ Node }) => Node), closedOn(2)], [["host2"], [address("db")]]);
+  const { UnreachableNodes } = await during(manager.policies.removePolicies(["db"]));
+  assert.deepEqual([UnreachableNodes.map(({ Node }) => Node), closedOn(2)], [["host2"], [address("db")]]);
   await during(worker.start());
   await scene.pass(5);
   assert.deepEqual(
@@ -72,7 +72,7 @@ test("a change that breaks any test is refused with all reasons, and changes not
   const open = { ...dbPolicy, ingress: [{}], tests: [webIsDenied] };
   const failure = "tests.0: the test fails: web would reach db on port 5432";
   await assert.rejects(apply([open]), {
-    code: "POLICY_REFUSED",
+    code: "POLICY_REJECTED",
     details: { problems: [`policy guard: ${failure}`, `policy db: ${failure}`] },
   });
   await assert.rejects(during(policies.removePolicies(["closed"])), { message: `policy guard: ${failure}` });
@@ -202,9 +202,16 @@ test("a dry run lists the open connections that the change would cut, each once"
     flow(5, "web", "db", 81),
   ];
   for (const number of [1, 2]) scene.host(number).facts.flows.set("host", flows);
-  const { Cut } = await apply([dbPolicy], { DryRun: true });
+  const { DroppedFlows } = await apply([dbPolicy], { DryRun: true });
   assert.deepEqual(
-    Cut.map(({ From, To, Port, Count, Node, Reason }) => [From.Name, To.Name, Port, Count, Node, Reason]),
+    DroppedFlows.map(({ From, To, Port, Count, Node, Reason }) => [
+      From.Name,
+      To.Name,
+      Port,
+      Count,
+      Node,
+      Reason,
+    ]),
     [["web", "db", 5432, 2, "host2", "ingress denied by db"]],
   );
 });
@@ -215,7 +222,7 @@ test("a stack brings its policies, which hold before its first task and go with 
   const services = new HostServices(node, scene.manager.clock, async () => "", policies);
   const service = (Name: string, role: string) => ({
     Name,
-    Sandbox: { Labels: { role }, Command: { Args: ["serve"] }, Networks: [{ Network: "shop_back" }] },
+    Container: { Labels: { role }, Command: { Args: ["serve"] }, Networks: [{ Network: "shop_back" }] },
   });
   const own = {
     ...dbPolicy,

@@ -9,7 +9,7 @@ import { dbPolicy } from "./policy-scene.ts";
 const reason =
   "a network with the option lan takes no policy, because its containers can choose their addresses";
 const withAdvice = `${reason}: use an overlay network without this option`;
-const refusal = { code: "POLICY_REFUSED", details: { problems: [`policy db: network: ${withAdvice}`] } };
+const refusal = { code: "POLICY_REJECTED", details: { problems: [`policy db: network: ${withAdvice}`] } };
 
 test("apply and a stack refuse a policy for a lan network, and its matrix and its view say why", async () => {
   const scene = await ServiceScene.create(1);

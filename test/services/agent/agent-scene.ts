@@ -56,8 +56,10 @@ function withFields(task: FilledTask, { spec, status, ...fields }: TaskFields): 
 
 /** Returns a task of the service `web` on the network `front`, which a manager has just given to the node. */
 export function taskRecord(fields: TaskFields = {}, spec: Partial<ServiceSpecInput> = {}): FilledTask {
-  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
-  const { sandbox, health, ...settings } = taskSettings(ServiceSpec.parse({ Name: "web", Sandbox, ...spec }));
+  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  const { container, health, ...settings } = taskSettings(
+    ServiceSpec.parse({ Name: "web", Container, ...spec }),
+  );
   const ports = hostPortsOf(settings);
   const task: FilledTask = {
     id: newId(systemRandom),
@@ -75,7 +77,7 @@ export function taskRecord(fields: TaskFields = {}, spec: Partial<ServiceSpecInp
       failures: 0,
     },
     status: { state: "assigned", message: "", changed: 0 },
-    sandbox,
+    container,
     ports,
     health,
   };
@@ -184,7 +186,9 @@ export class AgentScene {
       networks: { catchUp: async () => this.#throw(this.faults.catchUp) },
     };
     const start = (task: FilledTask) =>
-      task.sandbox.Command.Image === undefined ? assert.fail("the task has no image") : executor.start(task);
+      task.container.Command.Image === undefined
+        ? assert.fail("the task has no image")
+        : executor.start(task);
     this.agent = new TaskAgent({
       node,
       executors: {
@@ -229,11 +233,11 @@ export class AgentScene {
 
   /** Lets a task arrive with its template. null deletes both. */
   async putTask(task: FilledTask, fields: TaskFields | null = {}): Promise<void> {
-    const { sandbox, ports, secrets, health, ...record } = withFields(task, fields ?? {});
+    const { container, ports, secrets, health, ...record } = withFields(task, fields ?? {});
     const template = {
       id: task.spec.template,
       service: task.service,
-      sandbox,
+      container,
       ports,
       secrets,
       health,
@@ -318,7 +322,7 @@ export class AgentScene {
     if (route === isImageRetained) return { Retained: this.retainsImages };
     if (route === fetchSecret) return { Data: btoa("password") };
     if (route === fetchLogin)
-      return { Login: { Registry: "example.org", Username: "ann", Password: "secret" } };
+      return { AuthConfig: { Registry: "example.org", Username: "ann", Password: "secret" } };
     for (const {
       Task,
       State,

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { Attach, SandboxCreate } from "../../../src/api/index.ts";
+import { Attach, ContainerCreate } from "../../../src/api/index.ts";
 import { newId, systemRandom, taskLabel } from "../../../src/core/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
@@ -9,12 +9,17 @@ import { dockerTest } from "../../engines/docker/docker-fixture.ts";
 import { engineTest } from "../../engines/engine-fixture.ts";
 
 function taskOn(...networks: readonly string[]): FilledTask {
-  const sandbox = SandboxCreate.parse({
+  const container = ContainerCreate.parse({
     Command: { Args: ["sleep"] },
     Networks: networks.map((Network) => ({ Network })),
   });
   // The executor reads nothing else of a task.
-  return { name: "web.1", sandbox, ports: [], image: { Name: "box", Volumes: [] } } as unknown as FilledTask;
+  return {
+    name: "web.1",
+    container,
+    ports: [],
+    image: { Name: "box", Volumes: [] },
+  } as unknown as FilledTask;
 }
 
 dockerTest(
@@ -43,7 +48,7 @@ dockerTest("an engine gets a task's fixed addresses on each of its networks", as
   ];
   await new EngineExecutor(host.engines, host.controller, { tryMount: async () => {} }).start({
     ...task,
-    sandbox: { ...task.sandbox, Networks },
+    container: { ...task.container, Networks },
   });
   const DriverOpts = { "weft.publish": "true", "weft.name": "web.1" };
   const [created, connected] = host.engine.bodies;
@@ -58,7 +63,7 @@ dockerTest("an engine gets a task's fixed addresses on each of its networks", as
 
 dockerTest("the sandbox of an engine's task is no task of weft's own runtime", async (_docker, host) => {
   const Labels = { [taskLabel]: "t1" };
-  await host.engines.attachContainer(
+  await host.engines.createAttachment(
     Attach.parse({
       Container: "c1",
       Name: "web",
@@ -103,7 +108,7 @@ engineTest("the tasks of Podman do not count as gone while its socket is", async
       ?.setBackend({ service: newId(systemRandom), weight: 1 });
   await host.controller.createSandbox("own", { endpoints: [{ network: host.controller.network("app") }] });
   await serve("own");
-  await host.engines.attachContainer(
+  await host.engines.createAttachment(
     Attach.parse({ Container: "c1", Name: "web", Netns: "/run/netns/web", Endpoint: { Network: "app" } }),
   );
   assert.deepEqual(await executor.tasks(), [], "neither container is a task of Podman");

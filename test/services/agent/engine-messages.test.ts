@@ -12,7 +12,7 @@ function configOf(spec: Partial<ServiceSpecInput>) {
 
 test("a task that chooses nothing keeps the image's command and stop signal, and the engine's log", () => {
   const { Cmd, StopSignal, Entrypoint, Healthcheck, HostConfig } = configOf({
-    Sandbox: { Command: { Image: "box" }, NetworkMode: "host" },
+    Container: { Command: { Image: "box" }, NetworkMode: "host" },
   });
   assert.deepEqual(
     [Cmd, StopSignal, Entrypoint, HostConfig.LogConfig],
@@ -38,7 +38,7 @@ test("a task's ports, mounts, volumes and limits reach the engine", () => {
   ] satisfies z.input<typeof CommandConfig>["Mounts"];
   const config = configOf({
     Ports: [8080, 8081].map((Published) => ({ Published, Target: 80, Mode: "host" })),
-    Sandbox: {
+    Container: {
       Command: { Image: "box", Args: ["serve"], Mounts, Memory: 7 },
       Networks: [{ Network: "front" }, { Network: "back" }],
       StopSignal: "SIGINT",
@@ -79,7 +79,7 @@ test("output is read alike however it is cut into chunks", async () => {
 
 test("a task's entry point, devices, options of mounts and log driver reach the engine", () => {
   const { Entrypoint, HostConfig } = configOf({
-    Sandbox: {
+    Container: {
       Command: {
         Image: "box",
         Entrypoint: [],

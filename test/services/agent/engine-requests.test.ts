@@ -14,7 +14,9 @@ import { temporaryFolder } from "../../store/temporary-folder.ts";
 import { taskRecord } from "./agent-scene.ts";
 
 const { signal } = new AbortController();
-const withImage = (Image: string) => ({ Sandbox: { Command: { Image }, Networks: [{ Network: "front" }] } });
+const withImage = (Image: string) => ({
+  Container: { Command: { Image }, Networks: [{ Network: "front" }] },
+});
 const task = taskRecord({}, withImage("box"));
 const listed = [{ Id: "c1", Names: [`/web.1.${shortId(task.id)}`], Labels: { [taskLabel]: task.id } }];
 const inspected = (State: object) => ({
@@ -45,7 +47,7 @@ async function podmanWith(t: TestContext, answers: Readonly<Record<string, unkno
 }
 
 function executorAt(podmanSocket: string): EngineExecutor {
-  const controller = { sandboxes: () => [], own: () => new MemoryStore() };
+  const controller = { containers: () => [], own: () => new MemoryStore() };
   return new EngineExecutor({ podmanSocket } as HostEngines, controller as unknown as Controller, {
     tryMount: async () => {},
   }); // the executor uses nothing else

@@ -9,7 +9,7 @@ import { AgentScene, taskRecord } from "./agent-scene.ts";
 
 const minute = 60_000;
 const names = ["docker.io/library/app:1"];
-const task = taskRecord({}, { Sandbox: { Command: { Image: "app:1" } } });
+const task = taskRecord({}, { Container: { Command: { Image: "app:1" } } });
 
 /** Starts an agent whose executor has one unused image. Removing it takes a minute. */
 async function withUnusedImage(): Promise<AgentScene> {
@@ -74,7 +74,7 @@ test("managers retain the current and previous image of a service without tasks"
   const { cluster } = scene;
   const services = Services.of(scene.manager);
   const specOf = (tag: number) =>
-    ServiceSpec.parse({ Name: "web", Replicas: 0, Sandbox: { Command: { Image: `app:${tag}` } } });
+    ServiceSpec.parse({ Name: "web", Replicas: 0, Container: { Command: { Image: `app:${tag}` } } });
   const retainedTags = async () => {
     const tags: number[] = [];
     for (const tag of [1, 2, 3]) {

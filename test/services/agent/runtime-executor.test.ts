@@ -36,11 +36,11 @@ containerTest(
       records: { all: () => new Map() },
       launcher: new Launcher({ root: "/not/there" }),
     });
-    const Sandbox = { Command: { Args: ["serve"] }, NetworkMode: "bridge", Labels: { [taskLabel]: "t1" } };
-    const task = taskRecord({}, { Sandbox, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
+    const Container = { Command: { Args: ["serve"] }, NetworkMode: "bridge", Labels: { [taskLabel]: "t1" } };
+    const task = taskRecord({}, { Container, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
     await assert.rejects(executor.pull("box", undefined, signal), /registry is down/);
     await executor.start(task);
-    await manager.createSandbox(withCommand("other"), { start: true });
+    await manager.createContainer(withCommand("other"), { start: true });
     assert.deepEqual(
       [await executor.tasks(), await executor.find("t2"), fixture.record("web.1").config.Ports],
       [["t1"], undefined, ["8080:80/tcp"]],

@@ -223,7 +223,7 @@ test("a task's secrets come before its start and go with its end, and those of f
   await scene.after(0);
   assert.deepEqual(Object.fromEntries(scene.secretFiles), { [task.id]: ["password"], [other.id]: [] });
   const got = ({ id }: FilledTask) =>
-    scene.started.find((one) => one.id === id)?.sandbox.Command.Mounts.map(({ Target }) => Target);
+    scene.started.find((one) => one.id === id)?.container.Command.Mounts.map(({ Target }) => Target);
   assert.deepEqual([task, other].map(got), [["/run/secrets/key"], []]);
   scene.containers.get(task.id)?.exit(1);
   await scene.after(10_000);
@@ -248,7 +248,7 @@ test("an engine runs only tasks with an image, only if it was added, and none th
       start: () => assert.fail(),
     };
     const executors = { runtime: { ...unused, has: () => isBegun }, engine: { ...unused, isAdded } };
-    const chosen = executorFor(executors, taskRecord({}, { Sandbox: { Command } }));
+    const chosen = executorFor(executors, taskRecord({}, { Container: { Command } }));
     assert.equal(chosen === executors.engine ? "engine" : "runtime", expected);
   }
 });
@@ -256,7 +256,7 @@ test("an engine runs only tasks with an image, only if it was added, and none th
 test("a pull gets the task's login, and one that hangs holds up neither other images nor the end of a task", async () => {
   const scene = await AgentScene.create();
   const withImage = (Image: string, fields: TaskFields = {}) =>
-    taskRecord(fields, { Sandbox: { Command: { Image }, Networks: [{ Network: "front" }] } });
+    taskRecord(fields, { Container: { Command: { Image }, Networks: [{ Network: "front" }] } });
   const pulls: string[] = [];
   scene.onPull = async (image, login, signal) => {
     pulls.push(`${image} ${login?.Username}`);
@@ -293,6 +293,6 @@ test("the volumes of a node's tasks are those whose files an executor keeps", as
     { Image: "box", Mounts },
     { Args: ["serve"], Mounts: [volume("own")] },
   ])
-    await scene.putTask(taskRecord({}, { Sandbox: { Command } }));
+    await scene.putTask(taskRecord({}, { Container: { Command } }));
   assert.deepEqual(volumesOfTasks(scene.records), ["data"]);
 });

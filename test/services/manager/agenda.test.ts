@@ -39,7 +39,7 @@ const settings: fc.Arbitrary<Partial<ServiceSpecInput>> = fc.record(
     MaxReplicasPerNode: fc.nat(2),
     Reservations: fc.record({ Memory: fc.constantFrom(0, 1000, 2000) }),
     Ports: fc.constantFrom([], [{ Target: 80, Published: 80, Mode: "host" as const }]),
-    Sandbox: fc.record({
+    Container: fc.record({
       Command: fc.record({
         Args: fc.constantFrom(["serve"], ["other"], ["fail"]),
         Mounts: fc.subarray([
@@ -92,7 +92,7 @@ async function happen(world: ServiceWorld, event: Event): Promise<unknown> {
     const mode = event.name === "agent" ? { Mode: "global", Replicas: 1, MaxReplicasPerNode: 0 } : {};
     const spec = ServiceSpec.parse({
       Name: event.name,
-      Sandbox: { Command: { Args: ["serve"] } },
+      Container: { Command: { Args: ["serve"] } },
       ...former?.spec,
       ...event.settings,
       ...mode,
@@ -187,7 +187,7 @@ for (const [title, slice] of [
       const world = new ServiceWorld("agenda", slice);
       const leadsSince = world.now;
       for (let i = 0; i < 3; i++) await world.addNode({ machine });
-      world.fault = ({ sandbox }) => (sandbox.Command.Args[0] === "fail" ? "it has failed" : undefined);
+      world.fault = ({ container }) => (container.Command.Args[0] === "fail" ? "it has failed" : undefined);
       world.faultState = events.length % 2 === 0 ? "failed" : "rejected";
       for (const [one, pauseMs] of events) {
         await happen(world, one).catch((error: unknown) =>
@@ -372,7 +372,7 @@ test("an update waits for the last slice of its service, so it counts the tasks 
   await world.addNode();
   await world.put({ Replicas: 2 });
   await world.run(1000);
-  await world.put({ Replicas: 4, Sandbox: { Command: { Args: ["other"] } } });
+  await world.put({ Replicas: 4, Container: { Command: { Args: ["other"] } } });
   await world.decide();
   assert.deepEqual(
     world.running.map(({ spec }) => spec.desiredState),

@@ -6,8 +6,8 @@ import { hostPortsOf, virtualTable } from "../../../src/services/records.ts";
 import { worldOf } from "./service-world.ts";
 
 function specOf(Name: string, ...ports: readonly string[]): ServiceSpec {
-  const Sandbox = { Command: { Args: ["serve"] } };
-  return ServiceSpec.parse({ Name, Sandbox, Ports: ports.flatMap(publishedPorts) });
+  const Container = { Command: { Args: ["serve"] } };
+  return ServiceSpec.parse({ Name, Container, Ports: ports.flatMap(publishedPorts) });
 }
 
 test("services share a port's number only at addresses that cannot meet", async () => {

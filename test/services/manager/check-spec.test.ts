@@ -11,38 +11,38 @@ const [mesh, host] = [
 ];
 const on = (network: object) => ({ Command, Networks: [{ Network: "front", ...network }] });
 const spec = (fields: Partial<ServiceSpecInput>) =>
-  ServiceSpec.parse({ Name: "web", Sandbox: { Command }, ...fields });
+  ServiceSpec.parse({ Name: "web", Container: { Command }, ...fields });
 
 const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
   [{ Name: "w".repeat(63) }],
   [{ Name: "w".repeat(64) }, /invalid service name/],
   [{ Name: "web-" }, /invalid service name/],
   [{ Constraints: ["zone=a"] }, /invalid constraint/],
-  [{ Sandbox: on({ Aliases: ["a b"] }) }, /alias/],
-  [{ Sandbox: { Command, Domainname: "{{.Service.Name}}" } }, /invalid domain name/],
-  [{ Sandbox: { Command, Domainname: "example.org" } }],
+  [{ Container: on({ Aliases: ["a b"] }) }, /alias/],
+  [{ Container: { Command, Domainname: "{{.Service.Name}}" } }, /invalid domain name/],
+  [{ Container: { Command, Domainname: "example.org" } }],
   [{ Mode: "global", Replicas: 2 }, /replicas has no effect/],
-  [{ Sandbox: {} }, /needs an image, or a rootfs and a command/],
-  [{ Sandbox: { Command: { Image } } }],
-  [{ Sandbox: { Command: { Image: "Box" } } }, /invalid image name/],
+  [{ Container: {} }, /needs an image, or a rootfs and a command/],
+  [{ Container: { Command: { Image } } }],
+  [{ Container: { Command: { Image: "Box" } } }, /invalid image name/],
   [{ Health: { Retries: 2 } }, /a health check needs a command/],
-  [{ Sandbox: on({ GwPriority: 1 }) }],
-  [{ Sandbox: { ...on({ GwPriority: 1 }), Command: { Image } } }, /have no effect with an image/],
-  [{ Sandbox: { Command, NetworkMode: "container:x" } }, /cannot use the network/],
-  [{ Sandbox: { Command, NetworkMode: "bridge" }, Ports: host }],
-  [{ Sandbox: { Command, NetworkMode: "bridge" }, Ports: mesh }, /does not reach the network bridge/],
-  [{ Sandbox: { Command, NetworkMode: "none" }, Ports: host }, /no effect with --network none/],
+  [{ Container: on({ GwPriority: 1 }) }],
+  [{ Container: { ...on({ GwPriority: 1 }), Command: { Image } } }, /have no effect with an image/],
+  [{ Container: { Command, NetworkMode: "container:x" } }, /cannot use the network/],
+  [{ Container: { Command, NetworkMode: "bridge" }, Ports: host }],
+  [{ Container: { Command, NetworkMode: "bridge" }, Ports: mesh }, /does not reach the network bridge/],
+  [{ Container: { Command, NetworkMode: "none" }, Ports: host }, /no effect with --network none/],
   [{ Ports: [...mesh, ...host] }, /duplicate published ports provided: 80\/tcp/],
   [{ Ports: [{ Target: 80 }, { Target: 81 }] }],
   [{ EndpointMode: "dnsrr", Ports: host }],
   [{ EndpointMode: "dnsrr", Ports: mesh }, /can't be used with dnsrr/],
   [{ Balance: "client" }],
   [{ Balance: "client", EndpointMode: "dnsrr" }, /without a virtual IP/],
-  [{ Balance: "client", Sandbox: { Command, NetworkMode: "host" } }, /without a virtual IP/],
+  [{ Balance: "client", Container: { Command, NetworkMode: "host" } }, /without a virtual IP/],
   [{ Ports: host, Update: { Order: "start-first" } }],
   [{ Mode: "global", Ports: host }],
   [{ Mode: "global", Ports: host, Update: { Order: "start-first" } }, /use --update-order stop-first/],
-  [{ Sandbox: on({ MacAddress: "02:00:00:00:00:01" }) }, /cannot choose a MAC address/],
+  [{ Container: on({ MacAddress: "02:00:00:00:00:01" }) }, /cannot choose a MAC address/],
 ];
 
 test("a service's configuration is refused exactly if it cannot work", () => {
@@ -59,7 +59,7 @@ test("a service keeps its name and its mode", () => {
 test("the options of a volume change only with its name", () => {
   const having = (Source: string, Options?: Record<string, string>) =>
     spec({
-      Sandbox: {
+      Container: {
         Command: {
           Image,
           Mounts: [{ Type: "volume", Source, Target: "/a", Volume: Options && { Options } }],

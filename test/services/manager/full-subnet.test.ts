@@ -6,8 +6,8 @@ import { Services } from "../../../src/services/manager/services.ts";
 import { front, ServiceScene } from "../../cluster/node/service-scene.ts";
 
 function specOf(Name: string, Network: string): ServiceSpec {
-  const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network }] };
-  return ServiceSpec.parse({ Name, Replicas: 0, Sandbox });
+  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network }] };
+  return ServiceSpec.parse({ Name, Replicas: 0, Container });
 }
 
 /** Each command that gives the service `web` a VIP on the network `tiny`. */

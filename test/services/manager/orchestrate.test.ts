@@ -90,11 +90,11 @@ for (const [order, fewest, most] of [
     await world.run(2000);
     const seen = new Set<number>();
     world.onStep = () => void seen.add(world.running.length);
-    await world.put({ Sandbox: { Command: { Args: ["nginx"] } } });
+    await world.put({ Container: { Command: { Args: ["nginx"] } } });
     await world.run(40_000);
     assert.deepEqual([Math.min(...seen), Math.max(...seen)], [fewest, most]);
     assert.equal(world.services.all()[0]?.update?.state, "completed");
-    for (const { sandbox } of world.running) assert.deepEqual(sandbox.Command.Args, ["nginx"]);
+    for (const { container } of world.running) assert.deepEqual(container.Command.Args, ["nginx"]);
   });
 
 test("an update whose first task fails pauses or goes back", async () => {
@@ -106,14 +106,14 @@ test("an update whose first task fails pauses or goes back", async () => {
     const world = await worldOf(2);
     await world.put({ Replicas: 3, Update: { FailureAction } });
     await world.run(2000);
-    world.fault = ({ sandbox, spec }) =>
-      sandbox.Command.Args[0] === "broken" && spec.failures === 0 ? "exit status 1" : undefined;
-    await world.put({ Sandbox: { Command: { Args: ["broken"] } } });
+    world.fault = ({ container, spec }) =>
+      container.Command.Args[0] === "broken" && spec.failures === 0 ? "exit status 1" : undefined;
+    await world.put({ Container: { Command: { Args: ["broken"] } } });
     await world.run(120_000);
     const [service] = world.services.all();
     assert.equal(service?.update?.state, state);
     assert.match(service.update.message, /^task web\.\d\..* exit status 1$/);
-    assert.deepEqual(service.spec.Sandbox.Command.Args, [program]);
+    assert.deepEqual(service.spec.Container.Command.Args, [program]);
     assert.equal(world.running.length, 3);
   }
 });
@@ -266,7 +266,7 @@ test("whatever happens, each slot has exactly one running task in the end", () =
           if (what === "scale") await world.put({ Replicas: number });
           else if (what === "update")
             await world.put({
-              Sandbox: { Command: { Args: [`version ${number}`] } },
+              Container: { Command: { Args: [`version ${number}`] } },
               Update: { Order: order, Parallelism: number, FailureAction: "continue" },
             });
           else if (what === "crash" && task !== undefined) await world.fail(task);
@@ -306,7 +306,7 @@ test("a node that stops its task again and again gets the next one only after a 
 test("among nodes without a task of the service, the one with the fewest tasks gets the next", async () => {
   const world = await worldOf(3);
   for (const Name of ["a", "b", "c"]) {
-    await world.services.create(ServiceSpec.parse({ Name, Sandbox: { Command: { Args: ["httpd"] } } }));
+    await world.services.create(ServiceSpec.parse({ Name, Container: { Command: { Args: ["httpd"] } } }));
     await world.run(1000);
   }
   assert.deepEqual(counts(world), [1, 1, 1]);

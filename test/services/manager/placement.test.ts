@@ -107,10 +107,10 @@ test("placeholders and the constraint node.id have the ids of the listings", asy
     const node = world.nodes[1]?.id ?? assert.fail();
     const Hostname = "{{.Service.Name}}-{{.Service.ID}}-{{.Task.ID}}-{{.Node.ID}}";
     const Constraints = [`node.id==${node.slice(0, length)}`];
-    await world.put({ Constraints, Sandbox: { Hostname, Command: { Args: ["httpd"] } } });
+    await world.put({ Constraints, Container: { Hostname, Command: { Args: ["httpd"] } } });
     await world.run(1000);
-    const { service, id, sandbox } = world.running[0] ?? assert.fail();
-    assert.equal(sandbox.Hostname, ["web", ...[service, id, node].map(shortId)].join("-"));
+    const { service, id, container } = world.running[0] ?? assert.fail();
+    assert.equal(container.Hostname, ["web", ...[service, id, node].map(shortId)].join("-"));
   }
 });
 
@@ -124,7 +124,7 @@ test("a service is refused if no task could have its host name", async () => {
     `${"a".repeat(62)}{{.Node.Hostname}}`,
   ])
     await assert.rejects(
-      world.put({ Sandbox: { Hostname, Command: { Args: ["httpd"] } } }),
+      world.put({ Container: { Hostname, Command: { Args: ["httpd"] } } }),
       /invalid hostname/,
     );
 });
@@ -133,11 +133,11 @@ test("in a global service, the node's id stands for the slot, so the tasks' host
   const world = await worldOf(2);
   await world.put({
     Mode: "global",
-    Sandbox: { Hostname: "es-{{.Task.Slot}}", Command: { Args: ["httpd"] } },
+    Container: { Hostname: "es-{{.Task.Slot}}", Command: { Args: ["httpd"] } },
   });
   await world.run(1000);
   assert.deepEqual(
-    world.running.map(({ sandbox }) => sandbox.Hostname).sort(),
+    world.running.map(({ container }) => container.Hostname).sort(),
     world.nodes.map(({ id }) => `es-${shortId(id)}`).sort(),
   );
 });

@@ -10,7 +10,7 @@ const Command = { Args: ["httpd"] };
 const on = (...names: readonly string[]) => ({ Command, Networks: names.map((Network) => ({ Network })) });
 const port = { Published: 8080, Target: 80 };
 const specOf = (fields: Partial<ServiceSpecInput>) =>
-  ServiceSpec.parse({ Name: "other", Sandbox: { Command }, ...fields });
+  ServiceSpec.parse({ Name: "other", Container: { Command }, ...fields });
 
 /** Returns a cluster with the networks `app`, `dual` with IPv6, `back`, which is internal, and `tiny` with two addresses. */
 async function worldWithNetworks(): Promise<ServiceWorld> {
@@ -31,8 +31,8 @@ async function worldWithNetworks(): Promise<ServiceWorld> {
 
 test("a service that cannot work is refused, and nothing changes", async () => {
   const world = await worldWithNetworks();
-  await world.put({ Ports: [port], Sandbox: on("tiny") });
-  await world.services.create(specOf({ Name: "second", Sandbox: on("tiny") }));
+  await world.put({ Ports: [port], Container: on("tiny") });
+  await world.services.create(specOf({ Name: "second", Container: on("tiny") }));
   const { revision } = world.store;
   const cases: readonly [Partial<ServiceSpecInput>, RegExp][] = [
     [{ Name: "WEB" }, /already exists/],
@@ -41,19 +41,19 @@ test("a service that cannot work is refused, and nothing changes", async () => {
     [{ Ports: [{ ...port, Mode: "host" }] }, /in use by service web/],
     [{ Ports: [port, port] }, /duplicate published ports/],
     [{ Ports: [port], EndpointMode: "dnsrr" }, /ingress mode can't be used with dnsrr mode/],
-    [{ Ports: [port], Sandbox: { Command, NetworkMode: "host" } }, /no effect with --network host/],
+    [{ Ports: [port], Container: { Command, NetworkMode: "host" } }, /no effect with --network host/],
     [{ Balance: "client", EndpointMode: "dnsrr" }, /no effect/],
     [{ Mode: "global", Replicas: 2 }, /no effect with mode global/],
     [{ Constraints: ["constructor==a"] }, /invalid constraint/],
-    [{ Sandbox: on("missing") }, /network missing not found/],
-    [{ Sandbox: on("app", "app") }, /network twice/],
+    [{ Container: on("missing") }, /network missing not found/],
+    [{ Container: on("app", "app") }, /network twice/],
     [
-      { Replicas: 2, Sandbox: { Command, Networks: [{ Network: "app", IPv4Address: "10.0.0.9" }] } },
+      { Replicas: 2, Container: { Command, Networks: [{ Network: "app", IPv4Address: "10.0.0.9" }] } },
       /cannot share the address 10.0.0.9/,
     ],
-    [{ Sandbox: { Command, Hostname: "{{.Slot}}" } }, /unknown placeholder/],
-    [{ Sandbox: {} }, /needs an image, or a rootfs and a command/],
-    [{ Sandbox: { Command: { Image: "Frontend:latest" } } }, /invalid image name/],
+    [{ Container: { Command, Hostname: "{{.Slot}}" } }, /unknown placeholder/],
+    [{ Container: {} }, /needs an image, or a rootfs and a command/],
+    [{ Container: { Command: { Image: "Frontend:latest" } } }, /invalid image name/],
   ];
   for (const [fields, message] of cases) await assert.rejects(world.services.create(specOf(fields)), message);
   assert.equal(world.store.revision, revision);
@@ -61,18 +61,18 @@ test("a service that cannot work is refused, and nothing changes", async () => {
   // A full subnet makes the nodes give back their spare addresses. Only the count of these recalls changes.
   const records = () => JSON.stringify([...world.store.range("")]).replaceAll(/"recalls":\d+/g, "");
   const before = records();
-  await assert.rejects(world.services.create(specOf({ Sandbox: on("app", "tiny") })), /no free address/);
+  await assert.rejects(world.services.create(specOf({ Container: on("app", "tiny") })), /no free address/);
   assert.equal(records(), before);
   await world.services.remove("web");
-  await world.services.create(specOf({ Ports: [port], Sandbox: on("tiny") }));
+  await world.services.create(specOf({ Ports: [port], Container: on("tiny") }));
 });
 
 test("VIPs and chosen ports stay through changes", async () => {
   const world = await worldWithNetworks();
-  await world.put({ Ports: [{ Target: 80 }], Sandbox: on("dual") });
+  await world.put({ Ports: [{ Target: 80 }], Container: on("dual") });
   const [first] = virtualTable.list(world.store);
   assert.deepEqual([first?.vips.length, first?.ports[0]?.hostPort], [2, 30_000]);
-  await world.put({ Ports: [{ Target: 443 }, { Target: 80 }], Sandbox: on("app", "dual") });
+  await world.put({ Ports: [{ Target: 443 }, { Target: 80 }], Container: on("app", "dual") });
   const second = virtualTable.list(world.store).find(({ id }) => id === first?.id);
   assert.deepEqual(
     [second?.vips, second?.ports.map(({ hostPort }) => hostPort)],
@@ -90,11 +90,11 @@ test("a service joins ingress if it has no network for its ports", async () => {
     [["back"], [port], "back,ingress"],
     [["app"], [port], "app"],
   ] as const) {
-    await world.put({ Sandbox: on(...given), Ports: [...Ports] });
+    await world.put({ Container: on(...given), Ports: [...Ports] });
     assert.equal(
       world.services
         .find("web")
-        .spec.Sandbox.Networks.map(({ Network }) => Network)
+        .spec.Container.Networks.map(({ Network }) => Network)
         .join(),
       expected,
     );
@@ -145,7 +145,7 @@ test("the ports lead into the network of the tasks' default route", async () => 
   ] as const) {
     const world = await worldWithNetworks();
     const Networks = Object.entries(priorities).map(([Network, GwPriority]) => ({ Network, GwPriority }));
-    await world.put({ Ports: [port], Sandbox: { Command, Networks } });
+    await world.put({ Ports: [port], Container: { Command, Networks } });
     const withPorts = virtualTable.list(world.store).filter(({ ports }) => ports.length > 0);
     const nameOf = (network: string) => networkTable.list(world.store).find(({ id }) => id === network)?.name;
     assert.deepEqual(
@@ -175,18 +175,23 @@ for (const [before, after, meanwhile, atLast] of [
 ] as const)
   test(`from the networks [${before}] to [${after}], ports and VIPs stay with the old tasks until these have ended`, async () => {
     const world = await worldWithNetworks();
-    await world.put({ Replicas: 2, Ports: [port], Sandbox: on(...before), Update: { Order: "start-first" } });
+    await world.put({
+      Replicas: 2,
+      Ports: [port],
+      Container: on(...before),
+      Update: { Order: "start-first" },
+    });
     await world.run(2000);
     const atFirst = virtualTable.list(world.store);
     world.fault = () => "broken";
-    await world.put({ Sandbox: on(...after) });
+    await world.put({ Container: on(...after) });
     await world.run(4000);
     assert.equal(networksIn(world), meanwhile);
     await world.services.rollBack("web");
     await world.run(4000);
     assert.deepEqual(virtualTable.list(world.store), atFirst);
     world.fault = () => undefined;
-    await world.put({ Sandbox: on(...after) });
+    await world.put({ Container: on(...after) });
     await world.run(15_000);
     assert.equal(networksIn(world), atLast);
   });
@@ -194,10 +199,10 @@ for (const [before, after, meanwhile, atLast] of [
 test("a service leaves a network also if the manager gives its last task there up", async () => {
   const world = await worldWithNetworks();
   const lost = await world.addNode();
-  await world.put({ Sandbox: on("app"), Constraints: ["node.role==worker"] });
+  await world.put({ Container: on("app"), Constraints: ["node.role==worker"] });
   await world.run(2000);
   world.silent.add(lost.id);
-  await world.put({ Sandbox: on("dual"), Constraints: [] });
+  await world.put({ Container: on("dual"), Constraints: [] });
   assert.equal(networksIn(world), "app dual");
   await world.run(15_000);
   assert.equal(networksIn(world), "dual");

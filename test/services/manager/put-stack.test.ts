@@ -8,7 +8,7 @@ const net = { name: "net", ipv6: true, internal: false, subnets: [], options: {}
 const service = (Name: string, Published = 0, Network = "net") =>
   ServiceSpec.parse({
     Name,
-    Sandbox: { Command: { Args: ["httpd"] }, Networks: [{ Network }] },
+    Container: { Command: { Args: ["httpd"] }, Networks: [{ Network }] },
     Ports: [{ Published, Target: 80 }],
   });
 const [a, b, c] = [service("a", 81), service("b", 82), service("c")];
@@ -86,8 +86,8 @@ for (const [change, message] of refusals)
 test("a deployment warns of a name that another stack or a plain service has on a shared network, and of no other", async () => {
   const { services } = await deployed();
   const warningsOf = async (name: string, Network: string, ...Aliases: string[]) => {
-    const Sandbox = { Command: { Args: ["serve"] }, Networks: [{ Network, Aliases }] };
-    const specs = ["one", "two"].map((Name) => ServiceSpec.parse({ Name: `${name}_${Name}`, Sandbox }));
+    const Container = { Command: { Args: ["serve"] }, Networks: [{ Network, Aliases }] };
+    const specs = ["one", "two"].map((Name) => ServiceSpec.parse({ Name: `${name}_${Name}`, Container }));
     const done = await services.deploy({ name, networks: [], services: specs, prune: false });
     return done[0]?.Warnings?.map((warning) => warning.split(":")[0]) ?? [];
   };
@@ -105,7 +105,7 @@ test("a deployment warns if a name leads to another stack, because the own servi
   const { services } = await deployed();
   const on = (Name: string, alias: string, ...networks: string[]) => {
     const Networks = networks.map((Network) => ({ Network, Aliases: [alias] }));
-    return ServiceSpec.parse({ Name, Sandbox: { Command: { Args: ["serve"] }, Networks } });
+    return ServiceSpec.parse({ Name, Container: { Command: { Args: ["serve"] }, Networks } });
   };
   const deploy = (name: string, ...specs: ServiceSpec[]) =>
     services.deploy({ name, networks: [{ ...net, name: `${name}_back` }], services: specs, prune: false });
@@ -131,8 +131,8 @@ test("a deployment warns if tasks that have to get ready look for each other und
     [{}, { Args: ["es", "tasks.es"] }, false],
     [{ Health }, { Args: ["es", "tasks.estate", "peers.es"] }, false],
   ] as const) {
-    const Sandbox = { Command, Networks: [{ Network: "net", Aliases: ["es"] }] };
-    const spec = ServiceSpec.parse({ Name: "db_es", Sandbox, ...fields });
+    const Container = { Command, Networks: [{ Network: "net", Aliases: ["es"] }] };
+    const spec = ServiceSpec.parse({ Name: "db_es", Container, ...fields });
     const [change] = await services.deploy({ name: "db", networks: [], services: [spec], prune: false });
     assert.equal(/use peers\./.test(change?.Warnings?.join() ?? ""), isWarned, JSON.stringify(Command));
   }

@@ -10,11 +10,11 @@ test("every live task keeps its VIP during an automatic rollback to another netw
     const request = { name, ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
     return store.transact((transaction) => world.parts.createNetwork(transaction, request));
   };
-  const sandboxOn = (Network: string) => ({ Command: { Args: ["serve"] }, Networks: [{ Network }] });
+  const containerOn = (Network: string) => ({ Command: { Args: ["serve"] }, Networks: [{ Network }] });
   const good = await createNetwork("good");
   await createNetwork("bad");
-  world.fault = ({ sandbox }) => (sandbox.Networks[0]?.Network === "bad" ? "crashed" : undefined);
-  await world.put({ Sandbox: sandboxOn("good"), Update: { FailureAction: "rollback" } });
+  world.fault = ({ container }) => (container.Networks[0]?.Network === "bad" ? "crashed" : undefined);
+  await world.put({ Container: containerOn("good"), Update: { FailureAction: "rollback" } });
   await world.run(1000);
 
   const tasksWithoutVip = new Set<string>();
@@ -23,7 +23,7 @@ test("every live task keeps its VIP during an automatic rollback to another netw
       for (const network of templateTable.get(store, task.spec.template)?.networks ?? [])
         if (!virtualTable.has(store, `${task.service}/${network}`)) tasksWithoutVip.add(task.name);
   });
-  await world.put({ Sandbox: sandboxOn("bad") });
+  await world.put({ Container: containerOn("bad") });
   await world.run(30_000);
 
   assert.equal(world.services.find("web").update?.state, "rolled-back");
@@ -36,10 +36,10 @@ test("every live task keeps its VIP during an automatic rollback to another netw
 
 test("a task that restarts during a paused update keeps the VIP of its old network", async () => {
   const world = await worldOf(1);
-  await world.put({ Sandbox: { Command: { Image: "app:1" } } });
+  await world.put({ Container: { Command: { Image: "app:1" } } });
   await world.run(1000);
   const before = virtualTable.list(world.store);
-  await world.put({ Sandbox: { Command: { Image: "app:typo" }, NetworkMode: "host" } });
+  await world.put({ Container: { Command: { Image: "app:typo" }, NetworkMode: "host" } });
   await world.run(3000);
   await world.fail(world.running[0] ?? assert.fail());
   await world.run(10_000);

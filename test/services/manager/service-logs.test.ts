@@ -9,7 +9,9 @@ import { worldOf } from "./service-world.ts";
 test("a node can send log lines only for its own tasks of the service, and the reader hears of a silent node", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 2 });
-  await world.services.create(ServiceSpec.parse({ Name: "other", Sandbox: { Command: { Args: ["true"] } } }));
+  await world.services.create(
+    ServiceSpec.parse({ Name: "other", Container: { Command: { Args: ["true"] } } }),
+  );
   await world.run(1000);
   const service = world.services.find("web").id;
   const [first = assert.fail(), second = assert.fail()] = world.running.filter(

@@ -112,7 +112,7 @@ export class ServiceWorld {
   async put(fields: Partial<ServiceSpecInput>): Promise<void> {
     const command = { Command: { Args: ["httpd"] } };
     const [former] = this.services.all();
-    const spec = ServiceSpec.parse({ Name: "web", Sandbox: command, ...former?.spec, ...fields });
+    const spec = ServiceSpec.parse({ Name: "web", Container: command, ...former?.spec, ...fields });
     if (former === undefined) await this.services.create(spec);
     else await this.services.update("web", spec, former.version);
   }
@@ -180,7 +180,7 @@ export class ServiceWorld {
       : this.#report(node, id, this.faultState, fault));
   }
 
-  #prepare(node: Id, { id, sandbox: { Command } }: FilledTask): Promise<void> {
+  #prepare(node: Id, { id, container: { Command } }: FilledTask): Promise<void> {
     if (Command.Image?.endsWith(":typo")) return this.#report(node, id, "rejected", "manifest unknown");
     const Storage = Command.Mounts.map((mount) => {
       if (!mayPersistWrites(mount)) return "disposable";

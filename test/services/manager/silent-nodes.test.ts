@@ -154,8 +154,8 @@ test("the time for a start counts only while the node is ready, and allows for a
   for (const [fields, away, waitMs, expected] of [
     [{}, false, hour, "rejected"],
     [{}, true, hour, "starting"],
-    [{ Sandbox: { Command: { Image: "box" } } }, false, 24 * hour, "starting"],
-    [{ Sandbox: { Command: { Image: "box" } } }, false, 25 * hour, "rejected"],
+    [{ Container: { Command: { Image: "box" } } }, false, 24 * hour, "starting"],
+    [{ Container: { Command: { Image: "box" } } }, false, 25 * hour, "rejected"],
   ] as const) {
     const world = new ServiceWorld();
     const node = await world.addNode();

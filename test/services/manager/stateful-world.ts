@@ -13,7 +13,7 @@ export const directory = { Type: "bind", Source: "/mnt/shared", Target: "/data" 
 
 /** Returns a service with these mounts. */
 export function specWith(Name: string, Mounts: readonly object[], fields = {}): ServiceSpec {
-  return ServiceSpec.parse({ Name, Sandbox: { Command: { Image: "db:1", Mounts } }, ...fields });
+  return ServiceSpec.parse({ Name, Container: { Command: { Image: "db:1", Mounts } }, ...fields });
 }
 
 export const nodeAt = ({ nodes }: ServiceWorld, number: number) => nodes[number - 1] ?? assert.fail();

@@ -95,13 +95,13 @@ test("a task gets values for its placeholders, and Docker's labels", async () =>
       { Type: "bind", Source: "/run/weft/discovery/docker.sock", Target: "/socket" },
     ],
   };
-  const spec = ServiceSpec.parse({ Name: "app_web", Labels: { tier: "front" }, Sandbox: { Command } });
+  const spec = ServiceSpec.parse({ Name: "app_web", Labels: { tier: "front" }, Container: { Command } });
   await world.services.deploy({ name: "app", networks: [], services: [spec], prune: false });
   await world.run(1000);
-  const { id, name, node, service, sandbox } = world.running[0] ?? assert.fail();
-  assert.deepEqual(sandbox.Command.Env, ["A=app", "B=front", "C=linux/arm64", "D={{.Level}}"]);
+  const { id, name, node, service, container } = world.running[0] ?? assert.fail();
+  assert.deepEqual(container.Command.Env, ["A=app", "B=front", "C=linux/arm64", "D={{.Level}}"]);
   assert.deepEqual(
-    sandbox.Command.Mounts.map((mount) => [mount.Source, mount.Volume?.Options.device, mount.ReadOnly]),
+    container.Command.Mounts.map((mount) => [mount.Source, mount.Volume?.Options.device, mount.ReadOnly]),
     [
       ["data1", "/srv/host1", false],
       ["/run/weft/discovery/docker.sock", undefined, true],
@@ -116,7 +116,7 @@ test("a task gets values for its placeholders, and Docker's labels", async () =>
     "swarm.node.id",
   ];
   assert.deepEqual(
-    labels.map((key) => sandbox.Labels[`com.docker.${key}`]),
+    labels.map((key) => container.Labels[`com.docker.${key}`]),
     ["app", "app_web", service, name, id, node],
   );
   for (const wrong of [
@@ -126,7 +126,7 @@ test("a task gets values for its placeholders, and Docker's labels", async () =>
   ])
     await assert.rejects(
       world.services.create(
-        ServiceSpec.parse({ Name: "bad", Sandbox: { Command: { Image: "app", ...wrong } } }),
+        ServiceSpec.parse({ Name: "bad", Container: { Command: { Image: "app", ...wrong } } }),
       ),
       /unknown placeholder/,
     );
@@ -137,23 +137,23 @@ const withMount = (Type: string, Source: string, more = {}) => ({
 });
 const data = withMount("volume", "data");
 const warnings: readonly (readonly [object, RegExp])[] = [
-  [{ Sandbox: data }, /^$/],
-  [{ Sandbox: data, Update: { Order: "start-first" } }, /two tasks of service web write to data/],
-  [{ Sandbox: withMount("volume", "data", { ReadOnly: true }), Update: { Order: "start-first" } }, /^$/],
-  [{ Sandbox: withMount("volume", ""), Update: { Order: "start-first" } }, /^$/],
-  [{ Sandbox: withMount("bind", "/var/run/docker.sock") }, /--discovery-socket/],
-  [{ Sandbox: withMount("bind", "/run/docker.sock") }, /--discovery-socket/],
-  [{ Sandbox: withMount("bind", "/run/weft/discovery/docker.sock") }, /answers only on managers/],
+  [{ Container: data }, /^$/],
+  [{ Container: data, Update: { Order: "start-first" } }, /two tasks of service web write to data/],
+  [{ Container: withMount("volume", "data", { ReadOnly: true }), Update: { Order: "start-first" } }, /^$/],
+  [{ Container: withMount("volume", ""), Update: { Order: "start-first" } }, /^$/],
+  [{ Container: withMount("bind", "/var/run/docker.sock") }, /--discovery-socket/],
+  [{ Container: withMount("bind", "/run/docker.sock") }, /--discovery-socket/],
+  [{ Container: withMount("bind", "/run/weft/discovery/docker.sock") }, /answers only on managers/],
   [
-    { Sandbox: withMount("bind", "/run/weft/discovery/docker.sock"), Constraints: ["node.role!=worker"] },
+    { Container: withMount("bind", "/run/weft/discovery/docker.sock"), Constraints: ["node.role!=worker"] },
     /^$/,
   ],
   [
-    { Sandbox: { Command: { Image: "app" }, LogConfig: { Driver: "gelf" } } },
+    { Container: { Command: { Image: "app" }, LogConfig: { Driver: "gelf" } } },
     /log driver gelf only on nodes with Docker/,
   ],
   [
-    { Sandbox: { Command: { Image: "app" }, LogConfig: { Driver: "json-file", Options: { tag: "a" } } } },
+    { Container: { Command: { Image: "app" }, LogConfig: { Driver: "json-file", Options: { tag: "a" } } } },
     /^$/,
   ],
 ];

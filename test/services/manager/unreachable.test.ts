@@ -5,15 +5,15 @@ import { digestOf } from "../../../src/services/records.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 
 const why = "it listens on 3000, not on 80";
-const version = (name: string) => ({ Sandbox: { Command: { Args: [name] } } });
+const version = (name: string) => ({ Container: { Command: { Args: [name] } } });
 const statusOf = ({ services }: ServiceWorld) => services.status(services.all())[0] ?? assert.fail();
 const programsOf = ({ running }: ServiceWorld) =>
-  running.map(({ sandbox }) => sandbox.Command.Args[0]).sort();
+  running.map(({ container }) => container.Command.Args[0]).sort();
 
 /** Returns a world with two tasks. Programs whose names begin with `deaf` do not listen. */
 async function serving(first: string, Update: ServiceSpecInput["Update"] = {}): Promise<ServiceWorld> {
   const world = await worldOf(1);
-  world.deafness = ({ sandbox }) => (sandbox.Command.Args[0]?.startsWith("deaf") ? why : "");
+  world.deafness = ({ container }) => (container.Command.Args[0]?.startsWith("deaf") ? why : "");
   await world.put({ ...version(first), Replicas: 2, Ports: [{ Published: 8080, Target: 80 }], Update });
   await world.run(2000);
   return world;

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 
-const changed = { Sandbox: { Command: { Args: ["nginx"] } } };
+const changed = { Container: { Command: { Args: ["nginx"] } } };
 const updated = ({ running }: ServiceWorld) =>
-  running.filter(({ sandbox }) => sandbox.Command.Args[0] === "nginx").length;
+  running.filter(({ container }) => container.Command.Args[0] === "nginx").length;
 
 test("an update waits for its delay between two tasks, but not after the last", async () => {
   const world = await worldOf(1);
@@ -114,8 +114,8 @@ const updateOf = ({ services }: ServiceWorld) => services.all()[0]?.update ?? as
 
 /** Ends the new tasks that run. */
 async function endNew(world: ServiceWorld, State: "failed" | "complete"): Promise<void> {
-  for (const { node = assert.fail(), id, sandbox } of world.running)
-    if (sandbox.Command.Args[0] === "nginx")
+  for (const { node = assert.fail(), id, container } of world.running)
+    if (container.Command.Args[0] === "nginx")
       await world.services.report(node, { Tasks: [{ Task: id, State, Message: "it has exited" }] });
 }
 
@@ -169,7 +169,7 @@ test("a rollback waits for the restored task that has crashed during the pause",
   const world = await worldOf(1);
   await world.put({ Update: { Order: "start-first" } });
   await world.run(2000);
-  world.fault = ({ sandbox }) => (sandbox.Command.Args[0] === "nginx" ? "no such program" : undefined);
+  world.fault = ({ container }) => (container.Command.Args[0] === "nginx" ? "no such program" : undefined);
   await world.put(changed);
   await world.run(2000);
   await world.fail(world.running[0] ?? assert.fail());
@@ -199,7 +199,7 @@ test("a request that changes nothing after a rollback has a later version than t
   const world = await worldOf(1);
   await world.put({ Update: { FailureAction: "rollback" } });
   await world.run(2000);
-  world.fault = ({ sandbox }) => (sandbox.Command.Args[0] === "nginx" ? "no such program" : undefined);
+  world.fault = ({ container }) => (container.Command.Args[0] === "nginx" ? "no such program" : undefined);
   await world.put(changed);
   await world.run(10_000);
   const before = world.services.find("web");
@@ -209,7 +209,7 @@ test("a request that changes nothing after a rollback has a later version than t
   assert.deepEqual([world.services.find("web").version, updateOf(world).failure?.version], [3, 2]);
 });
 
-const image = (Image: string) => ({ Sandbox: { Command: { Image } } });
+const image = (Image: string) => ({ Container: { Command: { Image } } });
 const idsOf = ({ running }: ServiceWorld) => running.map(({ id }) => id).sort();
 
 for (const Mode of ["replicated", "global"] as const)
@@ -253,7 +253,7 @@ for (const cause of ["a crash", "a dead host", "a drain"])
     else world.silent.add(node.id);
     await world.run(10_000);
     assert.deepEqual(
-      world.running.map(({ id, sandbox }) => [id === task.id, sandbox.Command.Image]),
+      world.running.map(({ id, container }) => [id === task.id, container.Command.Image]),
       [[false, "app:1"]],
     );
   });
@@ -281,10 +281,10 @@ for (const absence of ["paused", "away", "unready", "down"] as const)
     await world.run(2000);
     for (const [at, node] of world.nodes.entries()) {
       const versions = () =>
-        world.running.filter(({ sandbox }) => sandbox.Command.Args[0] === `v${at}`).length;
+        world.running.filter(({ container }) => container.Command.Args[0] === `v${at}`).length;
       if (absence === "paused") await world.changeNode(node, { availability: "pause" });
       else world.statuses.set(node.id, { state: absence, code: "no-heartbeat", reason: "test" });
-      await world.put({ Sandbox: { Command: { Args: [`v${at}`] } } });
+      await world.put({ Container: { Command: { Args: [`v${at}`] } } });
       await world.run(25_000);
       assert.equal(versions(), 2);
       if (absence !== "down") {

@@ -78,8 +78,8 @@ test("an empty network has a frame, unless every host has it; outsiders have the
     plainItem("network", "bridge", "a"),
     plainItem("network", "new", "a"),
     plainItem("container", "alone", "a"),
-    plainItem("outside", "outside clients"),
-    plainItem("outside", "example.org"),
+    plainItem("external", "outside clients"),
+    plainItem("external", "example.org"),
   ];
   assert.deepEqual(groupsOf(draw({}, { ...fabric, items })), {
     "this host": "a",
@@ -167,7 +167,7 @@ test("a map that folds has one group for all networks after the first hundred", 
 test("outside servers fold in their own group, however many networks there are", () => {
   const items = Array.from({ length: 100 }, (_, at) => [
     { ...plainItem("container", `${at}`), networks: [`network:${at}`] },
-    plainItem("outside", `s${at}`),
+    plainItem("external", `s${at}`),
   ]).flat();
   const fold: View["fold"] = (cards) => foldCards(cards, () => false);
   assert.equal(groupsOf(draw({ fold }, { ...fabric, items }))["to outside"], "s0 s1 s2 97 more");

@@ -49,8 +49,8 @@ test("a way visits the card of each hop, or that of its node, and the answer add
     ["node:b", "b"],
   ]);
   const hops = "web@a web@a a@a b@b gone@b a@a".split(" ").map((text): TraceHop => {
-    const [Place = "", Node = ""] = text.split("@");
-    return { Place, Node, Way: "there", Step: "sent", Text: "", Rules: [] };
+    const [Namespace = "", Node = ""] = text.split("@");
+    return { Namespace, Node, Direction: "forward", Step: "sent", Text: "", Rules: [] };
   });
   const { cards, lines, last } = wayOf(hops, { cardOf });
   assert.deepEqual(
@@ -68,7 +68,7 @@ test("a probe goes to the card that was chosen, or the page says why it cannot",
     both: ["loc", "shop_back"],
     agent: ["host"],
   };
-  const sandboxes = cluster.sandboxes.map(({ Node, Items }, at) => ({
+  const containers = cluster.containers.map(({ Node, Items }, at) => ({
     Node,
     Items: [
       ...Items,
@@ -80,7 +80,7 @@ test("a probe goes to the card that was chosen, or the page says why it cannot",
       })),
     ],
   }));
-  const fabric = fabricOf({ ...cluster, sandboxes });
+  const fabric = fabricOf({ ...cluster, containers });
   const item = (name: string) => fabric.items.find(({ id }) => id.endsWith(`:${name}`));
   for (const [client, server, expected] of [
     ["shop_app", "shop_db", /^shop_db$/],
@@ -117,7 +117,7 @@ test("without a cluster, a probe to the host goes to the client's gateway", () =
   const fabric = fabricOf({
     ...sampleCluster({ nodes: 0, stacks: 0 }),
     networks: [sampleNetwork],
-    sandboxes: [{ Node: "node1", Items: [sampleSummary] }],
+    containers: [{ Node: "node1", Items: [sampleSummary] }],
   });
   const [host = assert.fail(), , client] = fabric.items;
   assert.deepEqual(targetOf(fabric, client, host), { to: "172.18.0.1" });

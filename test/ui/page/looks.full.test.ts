@@ -75,7 +75,7 @@ const loneHost: Partial<AllOperations> = {
   ...daemonOf(() => sampleCluster({ stacks: 0 })),
   nodes: () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "this host is in no cluster")),
   networks: () => [{ ...sampleNetwork, Name: "bridge" }],
-  sandboxes: () => [],
+  containers: () => [],
 };
 
 test("an empty host says what to do first", () =>
@@ -85,8 +85,8 @@ test("an empty host says what to do first", () =>
   }));
 
 test("1000 containers without services fold, and the search finds each", () => {
-  const sandboxes = Array.from({ length: 1000 }, (_, at) => ({ ...sampleSummary, Name: `job-${at + 1}` }));
-  return withMapOf({ ...loneHost, sandboxes: () => sandboxes }, async (map) => {
+  const containers = Array.from({ length: 1000 }, (_, at) => ({ ...sampleSummary, Name: `job-${at + 1}` }));
+  return withMapOf({ ...loneHost, containers: () => containers }, async (map) => {
     const places = await map.places();
     assert.equal(places["job-777"], undefined);
     await map.page.getByLabel("Search").fill("JOB-777");
@@ -130,7 +130,7 @@ test("a script as the name of anything stays a text", () => {
   const script = `"><img src=x onerror=alert(1)></title></svg><script>alert(2)</script>`;
   const daemon: Partial<AllOperations> = {
     ...loneHost,
-    sandboxes: () => [
+    containers: () => [
       {
         ...sampleSummary,
         Name: script,
@@ -152,12 +152,12 @@ test("a script as the name of anything stays a text", () => {
             Node: "node1",
             Reason: script,
             From: { Kind: "container", Name: script, Address: "", Network: script },
-            To: { Kind: "outside", Name: script, Address: "" },
+            To: { Kind: "external", Name: script, Address: "" },
           },
         ],
         AbortSignal.abort(),
       ),
-    trace: () => Promise.reject(new WeftError("SANDBOX_NOT_FOUND", script)),
+    trace: () => Promise.reject(new WeftError("CONTAINER_NOT_FOUND", script)),
   };
   return withMapOf(daemon, async (map) => {
     await map.line("allowed", script, script).waitFor({ state: "attached" });
@@ -176,12 +176,12 @@ test("long names stay apart and readable, and the tables can make room", () => {
   const names = ["payment", "invoice"].map(
     (word) => `customer-portal-production-${word}-worker-eu-central-1`,
   );
-  const sandboxes = [...names, "monitoring_node-exporter", names.join()].map((Name) => ({
+  const containers = [...names, "monitoring_node-exporter", names.join()].map((Name) => ({
     ...sampleSummary,
     Name,
     Networks: [`${Name}_backend`],
   }));
-  return withMapOf({ ...loneHost, sandboxes: () => sandboxes }, async (map) => {
+  return withMapOf({ ...loneHost, containers: () => containers }, async (map) => {
     await map.button("Hide").click();
     await map.page.getByRole("region", { name: "Flows" }).waitFor({ state: "detached" });
     for (const name of names) await map.card(name).click();

@@ -113,7 +113,7 @@ test("the token leads to a trace and a matrix, and to nothing else of the API", 
       (await send(line.replace(" ", ` ${path}`), { origin }, body)).statusCode;
     for (const line of [
       "GET v1/secrets",
-      "POST v1/sandboxes",
+      "POST v1/containers",
       "DELETE fabric",
       "GET main.cjs",
       "GET ..%2fpage.js",
@@ -132,7 +132,7 @@ test("the token leads to a trace and a matrix, and to nothing else of the API", 
 
 test("the daemon's refusal reaches the page, without marks that turn the text", () =>
   withPage(
-    { trace: () => Promise.reject(new WeftError("SANDBOX_NOT_FOUND", "no \u202ebew")) },
+    { trace: () => Promise.reject(new WeftError("CONTAINER_NOT_FOUND", "no \u202ebew")) },
     async ({ send, path, origin }) => {
       const answer = await send(`POST ${path}trace`, { origin }, JSON.stringify(form));
       assert.deepEqual([answer.statusCode, await text(answer)], [502, "no \ufffdbew"]);

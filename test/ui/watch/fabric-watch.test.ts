@@ -54,7 +54,7 @@ test("the watch only reads, and an event brings its change at once", () =>
     await watch.untilComplete();
     assert.deepEqual([watch.snapshot().gaps, watch.snapshot().pings.length], [[], 2]);
     await shows("traffic", /"bytesPerSecond":4000000/);
-    change("sandbox", { sandboxes: [{ Node: "node2", Items: [sampleSummary] }] });
+    change("container", { containers: [{ Node: "node2", Items: [sampleSummary] }] });
     await shows("items", /container:db@node2/);
     change("policy", {
       flows: [],
@@ -70,7 +70,7 @@ test("the watch only reads, and an event brings its change at once", () =>
     await shows("events", /policy.*sandbox/);
     assert.equal(
       [...new Set(calls.map(([name]) => name))].sort().join(" "),
-      "clusterDoctor clusterSandboxes clusterTasks events flows info networks nodes pingNodes policies services",
+      "clusterDoctor clusterContainers clusterTasks events flows info networks nodes pingNodes policies services",
     );
     assert.equal(calls.filter(([name]) => name === "pingNodes" || name === "events").length, 2);
   }));
@@ -83,7 +83,7 @@ test("a node's event brings the probes and the checks forward", () =>
   }));
 
 test("a node that hangs does not hold up a scaled service, and the map says what it waits for", () =>
-  withWatch({ clusterSandboxes: never }, async ({ change, shows }) => {
+  withWatch({ clusterContainers: never }, async ({ change, shows }) => {
     change("service", sampleCluster({ replicas: 2 }));
     await shows("items", /shop_db\.2/);
     await shows("gaps", /^\["the containers have not arrived yet"\]$/);
@@ -93,7 +93,7 @@ test("a node that hangs does not hold up a scaled service, and the map says what
 test("a silent node keeps its containers", () =>
   withWatch({}, async ({ watch, change, shows }) => {
     await watch.untilComplete();
-    change("node", { sandboxes: [{ Node: "node2", Items: [], Failure: "it is away" }] });
+    change("node", { containers: [{ Node: "node2", Items: [], Failure: "it is away" }] });
     await shows("gaps", /node2 has not told its containers: it is away/);
     await shows("items", /"state":"its node is silent"/);
   }));
@@ -105,7 +105,7 @@ test("in an outage the last map stays, and after a restart the streams begin ane
     return [];
   };
   return withWatch(
-    { policies, clusterSandboxes: async () => (hasRestarted ? never() : sampleCluster().sandboxes) },
+    { policies, clusterContainers: async () => (hasRestarted ? never() : sampleCluster().containers) },
     async ({ watch, change, shows, clock, calls }) => {
       await watch.untilComplete();
       const { items } = watch.snapshot();
@@ -166,7 +166,7 @@ test("after a node is renamed, the streams begin anew, and its address has the n
     }));
     change("node", {
       nodes,
-      flows: [{ ...sampleFlow, Node: "node1", To: { Kind: "outside", Name: "", Address: "192.0.2.2" } }],
+      flows: [{ ...sampleFlow, Node: "node1", To: { Kind: "external", Name: "", Address: "192.0.2.2" } }],
     });
     await shows("traffic", /"to":"node:renamed"[^}]*"bytesPerSecond":2048/);
   }));
@@ -202,7 +202,7 @@ test("a sick container, missing checks and too many flows reach the map", () =>
     { clusterDoctor: async () => [{ Node: "node2", Items: [], Failure: "it is away" }] },
     async ({ change, shows }) => {
       change("node", {
-        sandboxes: [{ Node: "node2", Items: [{ ...sampleSummary, State: "restarting" }] }],
+        containers: [{ Node: "node2", Items: [{ ...sampleSummary, State: "restarting" }] }],
         flows: sampleCluster({ replicas: 23 }).flows,
       });
       await shows("problems", /container:db@node2/);
@@ -226,7 +226,7 @@ test("a node's new address is known without a new stream", () =>
       nodes: sampleCluster().nodes.map((node) => (node.Hostname === "node2" ? { ...node, Address } : node)),
     });
     await shows("items", /198\.51\.100\.7/);
-    change("policy", { flows: [{ ...sampleFlow, To: { Kind: "outside", Name: Address, Address } }] });
+    change("policy", { flows: [{ ...sampleFlow, To: { Kind: "external", Name: Address, Address } }] });
     await shows("traffic", /"to":"node:node2"/);
   }));
 

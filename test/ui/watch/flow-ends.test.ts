@@ -16,7 +16,7 @@ test("a node's address and one of the overlay's own are not outside, at either e
     for (const side of ["From", "To"]) {
       const [inside, outside] = [
         { ...sampleFlow.To, Address: "172.18.0.2", Network },
-        { Kind: "outside", Name: Address, Address },
+        { Kind: "external", Name: Address, Address },
       ];
       const flow = { ...sampleFlow, From: inside, To: inside, [side]: outside };
       assert.deepEqual(withKnownEnds(flow, sampleCluster()), { ...flow, [side]: { ...outside, ...known } });
@@ -30,9 +30,9 @@ test("a data address names its node, and a known end and a neighbour on a LAN st
     networks: [{ ...sampleNetwork, Name: "app", Driver: "macvlan" }],
   };
   for (const [Kind, Address, known] of [
-    ["outside", "10.9.0.2", { Kind: "node", Name: "east.1f1f1f1f1f1f" }],
+    ["external", "10.9.0.2", { Kind: "node", Name: "east.1f1f1f1f1f1f" }],
     ["container", "10.9.0.2", {}],
-    ["outside", "172.18.0.9", {}],
+    ["external", "172.18.0.9", {}],
   ] as const) {
     const To = { Kind, Name: "db", Address };
     assert.deepEqual(withKnownEnds({ ...sampleFlow, To }, records), {

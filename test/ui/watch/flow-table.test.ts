@@ -32,7 +32,7 @@ test("the rate is the mean of the last ten seconds, and a total adds nothing to 
 
 test("an allowed stranger hides no denied one, and a denial goes with its policy", () => {
   const { time, table, add, rows } = newTable();
-  const from = (Name: string) => ({ From: { Kind: "outside", Name, Address: Name } }) as const;
+  const from = (Name: string) => ({ From: { Kind: "external", Name, Address: Name } }) as const;
   add({ ...from("192.0.2.8"), Verdict: "denied", Bytes: undefined });
   time.ms = 1;
   add(from("192.0.2.9"));
@@ -52,7 +52,7 @@ test("each server and port has its own flow, and all outside clients are one", (
     { To: sampleFlow.From },
   ])
     add(fields);
-  for (const Name of ["192.0.2.8", "192.0.2.9"]) add({ From: { Kind: "outside", Name, Address: Name } });
+  for (const Name of ["192.0.2.8", "192.0.2.9"]) add({ From: { Kind: "external", Name, Address: Name } });
   assert.deepEqual(rows().slice(4), ["allowed 1 1000", "allowed 2 2000"]);
 });
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type SandboxSummary, ServiceSpec, type Task } from "../../../src/api/index.ts";
+import { type ContainerSummary, ServiceSpec, type Task } from "../../../src/api/index.ts";
 import { itemsOf } from "../../../src/ui/watch/items.ts";
 import {
   sampleNetwork,
@@ -12,8 +12,8 @@ import {
 import { type SampleCluster, sampleCluster } from "../sample-cluster.ts";
 
 const empty = sampleCluster({ nodes: 0, stacks: 0 });
-const itemsIn = (parts: Partial<SampleCluster>) => itemsOf({ ...empty, ...parts }, parts.sandboxes ?? []);
-const ofTask: SandboxSummary = {
+const itemsIn = (parts: Partial<SampleCluster>) => itemsOf({ ...empty, ...parts }, parts.containers ?? []);
+const ofTask: ContainerSummary = {
   ...sampleSummary,
   Name: sampleTask.Name,
   Labels: { "weft.service": "web", "weft.task": sampleTask.Id },
@@ -22,7 +22,7 @@ const ofTask: SandboxSummary = {
 const cases: readonly (readonly [
   what: string,
   task: Partial<Task> | undefined,
-  sandbox: SandboxSummary | undefined,
+  container: ContainerSummary | undefined,
   failure: string | undefined,
   shown: string,
 ])[] = [
@@ -70,11 +70,11 @@ const cases: readonly (readonly [
     "db restarting weft waiting",
   ],
 ];
-for (const [what, task, sandbox, Failure, shown] of cases)
+for (const [what, task, container, Failure, shown] of cases)
   test(`${what} is shown as "${shown}"`, () => {
     const items = itemsIn({
       tasks: task ? [{ ...sampleTask, ...task }] : [],
-      sandboxes: [{ Node: "east", Items: sandbox ? [sandbox] : [], Failure }],
+      containers: [{ Node: "east", Items: container ? [container] : [], Failure }],
     });
     const words = items
       .filter(({ kind }) => kind === "container")
@@ -89,7 +89,7 @@ test("containers and local networks of one name stay apart, and a network of the
       { ...sampleNetwork, Name: "app", Scope: "global", Internal: true },
       { ...sampleNetwork, Name: "settings", ConfigOnly: true },
     ],
-    sandboxes: ["node1", "node2"].map((Node) => ({
+    containers: ["node1", "node2"].map((Node) => ({
       Node,
       Items: [{ ...sampleSummary, Networks: ["web", "app"] }],
     })),
@@ -123,7 +123,7 @@ test("a node with another's name has its own item, and a drained node says so", 
 });
 
 test("a worker knows a service by its tasks", () => {
-  const items = itemsIn({ scope: "node", sandboxes: [{ Node: "node1", Items: [ofTask] }] });
+  const items = itemsIn({ scope: "node", containers: [{ Node: "node1", Items: [ofTask] }] });
   assert.deepEqual(items.find(({ id }) => id === "service:web")?.networks, ["network:web@node1"]);
 });
 
@@ -132,11 +132,11 @@ test("no item has a command or a variable, and a long label is cut", () => {
     Name: "web",
     Labels: { long: "x".repeat(9000), own: "1" },
     Ports: [{ Published: 8080, Target: 80 }],
-    Sandbox: { Command: { Image: "nginx:1@sha256:ab", Args: ["s3cret"], Env: ["KEY=s3cret"] } },
+    Container: { Command: { Image: "nginx:1@sha256:ab", Args: ["s3cret"], Env: ["KEY=s3cret"] } },
   });
   const items = itemsIn({
     services: [{ ...sampleWebService, Spec }],
-    sandboxes: [{ Node: "east", Items: [{ ...sampleSummary, Command: "s3cret" }] }],
+    containers: [{ Node: "east", Items: [{ ...sampleSummary, Command: "s3cret" }] }],
   });
   assert.doesNotMatch(JSON.stringify(items), /s3cret/);
   const { state, networks, addresses, details } =
@@ -153,17 +153,17 @@ test("no item has a command or a variable, and a long label is cut", () => {
 test("neither an image's labels nor another node make a container a task", () => {
   for (const Name of ["miner", "web.miner", sampleTask.Name.replace("web", "other")])
     assert.doesNotMatch(
-      JSON.stringify(itemsIn({ sandboxes: [{ Node: "east", Items: [{ ...ofTask, Name }] }] })),
+      JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [{ ...ofTask, Name }] }] })),
       /service:/,
     );
   const fitted = { ...ofTask, Name: "web.miner", Labels: { ...ofTask.Labels, "weft.task": "miner" } };
   assert.doesNotMatch(
-    JSON.stringify(itemsIn({ sandboxes: [{ Node: "east", Items: [fitted] }] })),
+    JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [fitted] }] })),
     /service:/,
   );
   const items = itemsIn({
     tasks: [sampleTask],
-    sandboxes: [{ Node: "west", Items: [{ ...ofTask, Labels: {} }] }],
+    containers: [{ Node: "west", Items: [{ ...ofTask, Labels: {} }] }],
   });
   assert.deepEqual(
     items.filter(({ service }) => service !== undefined).map(({ node }) => node),
@@ -178,7 +178,7 @@ test("a container names its image, and has a status only if weft runs it and its
     [undefined, "it is down", {}],
   ] as const) {
     const Items = [{ ...sampleSummary, Engine, Image: "nginx" }];
-    const [, container] = itemsIn({ sandboxes: [{ Node: "east", Items, Failure }] });
+    const [, container] = itemsIn({ containers: [{ Node: "east", Items, Failure }] });
     assert.deepEqual(Object.fromEntries(container?.details ?? []), { ...status, Image: "nginx" });
   }
 });
@@ -189,6 +189,6 @@ test("a task that no node has is on none", () => {
 
 test("one container adds at most 100 networks", () => {
   const Networks = Array.from({ length: 101 }, (_, at) => `${at}`);
-  const items = itemsIn({ sandboxes: [{ Node: "east", Items: [{ ...sampleSummary, Networks }] }] });
+  const items = itemsIn({ containers: [{ Node: "east", Items: [{ ...sampleSummary, Networks }] }] });
   assert.equal(items.filter(({ kind }) => kind === "network").length, 100);
 });

@@ -4,13 +4,13 @@ import type { Flow, FlowEnd } from "../../../src/api/index.ts";
 import { sampleFlow, sampleSummary } from "../../api/fake-service.ts";
 import { fabricOf, sampleCluster } from "../sample-cluster.ts";
 
-const sandboxes = [1, 2].map((number) => ({
+const containers = [1, 2].map((number) => ({
   Node: `node${number}`,
   Items: [
     { ...sampleSummary, Networks: ["web", "shop_back"], IPAddresses: ["172.18.0.2", `10.0.0.${number}`] },
   ],
 }));
-const cluster = { ...sampleCluster(), sandboxes };
+const cluster = { ...sampleCluster(), containers };
 const container = (Name: string, Network: string, Address: string): FlowEnd => ({
   Kind: "container",
   Name,
@@ -72,8 +72,8 @@ for (const [what, scope, To, id, exists] of [
   [
     "an outside server with a container's name",
     "cluster",
-    { Kind: "outside", Name: "db", Address: "" },
-    "outside:db",
+    { Kind: "external", Name: "db", Address: "" },
+    "external:db",
     true,
   ],
 ] as const)
@@ -81,13 +81,13 @@ for (const [what, scope, To, id, exists] of [
     const flow: Flow = {
       ...sampleFlow,
       Node: "node2",
-      From: { Kind: "outside", Name: "192.0.2.9", Address: "192.0.2.9" },
+      From: { Kind: "external", Name: "192.0.2.9", Address: "192.0.2.9" },
       To,
     };
     const { traffic, items } = fabricOf({ ...cluster, scope, flows: [flow] });
     assert.deepEqual(
       traffic.map(({ from, to }) => [from, to]),
-      [["outside:outside clients", id]],
+      [["external:outside clients", id]],
     );
     assert.equal(items.filter((item) => item.id === id).length, Number(exists));
   });
@@ -116,12 +116,12 @@ test("of too many flows, the weakest go with their servers, and the map says so"
     (_, Bytes): Flow => ({
       ...sampleFlow,
       Bytes,
-      To: { Kind: "outside", Name: `server${Bytes}`, Address: "" },
+      To: { Kind: "external", Name: `server${Bytes}`, Address: "" },
     }),
   );
   const { traffic, items, gaps } = fabricOf({ ...cluster, flows });
   assert.deepEqual(
-    [traffic.at(-1)?.toName, items.filter(({ kind }) => kind === "outside").length],
+    [traffic.at(-1)?.toName, items.filter(({ kind }) => kind === "external").length],
     ["server1", 2000],
   );
   assert.match(gaps.join(), /left out/);
@@ -142,7 +142,7 @@ test("a lying node neither displaces another's flow nor draws it to its own cont
 test("each port and verdict has a row, which names an outside client's address and a namesake's node", () => {
   const flow: Flow = {
     ...sampleFlow,
-    From: { Kind: "outside", Name: "192.0.2.9", Address: "192.0.2.9" },
+    From: { Kind: "external", Name: "192.0.2.9", Address: "192.0.2.9" },
     To: container("db", "shop_back", "10.0.0.2"),
   };
   const { traffic } = fabricOf({

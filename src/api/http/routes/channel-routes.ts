@@ -4,19 +4,19 @@ import { type AnyRoute, route } from "../route.ts";
 export const channelRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",
-    path: "/v1/sandboxes/{sandbox}/channel",
-    operation: "sandboxChannel",
+    path: "/v1/containers/{container}/stream",
+    operation: "containerStream",
     summary: "Opens a channel to a sandbox, for its command, further programs and its ports.",
     answer: { kind: "upgrade" },
-    run: ({ channels }, { reference }) => channels.sandboxChannel(reference),
+    run: ({ channels }, { reference }) => channels.containerStream(reference),
   }),
   route({
     method: "POST",
-    path: "/v1/tasks/{task}/channel",
-    operation: "taskChannel",
+    path: "/v1/tasks/{task}/stream",
+    operation: "taskStream",
     summary:
       "Opens a channel to a task on any node, for further programs and its ports. A service's name means one of its running tasks.",
     answer: { kind: "upgrade" },
-    run: ({ channels }, { reference, signal }) => channels.taskChannel(reference, signal),
+    run: ({ channels }, { reference, signal }) => channels.taskStream(reference, signal),
   }),
 ];

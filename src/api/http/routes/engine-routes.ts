@@ -1,4 +1,4 @@
-import { Attach, Detach, Engine, EngineAdd, EngineChanges, SandboxEndpoint } from "../../schema/index.ts";
+import { Attach, ContainerEndpoint, Detach, Engine, EngineAdd, EngineChanges } from "../../schema/index.ts";
 import { type AnyRoute, route } from "../route.ts";
 
 /** Routes for container engines. */
@@ -31,19 +31,19 @@ export const engineRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",
     path: "/v1/attachments",
-    operation: "attachContainer",
+    operation: "createAttachment",
     summary: "Connects a container of an engine to a network, and creates its sandbox first if it has none.",
     body: Attach,
-    answer: { kind: "json", status: 200, schema: SandboxEndpoint },
-    run: ({ engines }, { body }) => engines.attachContainer(body),
+    answer: { kind: "json", status: 200, schema: ContainerEndpoint },
+    run: ({ engines }, { body }) => engines.createAttachment(body),
   }),
   route({
     method: "POST",
     path: "/v1/attachments/detach",
-    operation: "detachContainer",
+    operation: "removeAttachment",
     summary: "Disconnects a container of an engine, and removes its sandbox with its last network.",
     body: Detach,
     answer: { kind: "nothing" },
-    run: ({ engines }, { body }) => engines.detachContainer(body),
+    run: ({ engines }, { body }) => engines.removeAttachment(body),
   }),
 ];

@@ -1,11 +1,11 @@
 import { z } from "zod";
 import {
+  ContainerStats,
+  NodeContainers,
   NodeEngines,
   NodeFindings,
   NodePing,
-  NodeSandboxes,
   NodeStats,
-  SandboxStats,
   Trace,
   TraceRequest,
 } from "../../schema/index.ts";
@@ -37,7 +37,7 @@ export const explainRoutes: readonly AnyRoute[] = [
   }),
   route({
     method: "GET",
-    path: "/v1/sandboxes/{sandbox}/capture",
+    path: "/v1/containers/{container}/capture",
     operation: "capture",
     summary: "Streams a sandbox's packets as a pcapng file, until the sandbox ends.",
     query: z.strictObject({ port: Port }),
@@ -50,7 +50,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     path: "/v1/stats",
     operation: "stats",
     summary: "Lists the counters of this host's running containers.",
-    answer: { kind: "list", item: SandboxStats },
+    answer: { kind: "list", item: ContainerStats },
     run: ({ explain }) => explain.stats(),
   }),
   route({
@@ -79,12 +79,12 @@ export const explainRoutes: readonly AnyRoute[] = [
   }),
   route({
     method: "GET",
-    path: "/v1/cluster/sandboxes",
-    operation: "clusterSandboxes",
+    path: "/v1/cluster/containers",
+    operation: "clusterContainers",
     summary: "Lists the sandboxes of every node.",
     query: z.strictObject({ all: flag("Lists stopped sandboxes too."), filters: FiltersText }),
-    answer: { kind: "list", item: NodeSandboxes },
-    run: ({ explain }, { query: { all, filters } }) => explain.clusterSandboxes(filters, { all }),
+    answer: { kind: "list", item: NodeContainers },
+    run: ({ explain }, { query: { all, filters } }) => explain.clusterContainers(filters, { all }),
   }),
   route({
     method: "GET",

@@ -1,11 +1,11 @@
 import { z } from "zod";
 import {
+  AuthConfig,
   Image,
   ImageImport,
   ImageLoad,
   ImagePull,
   ImageRemoval,
-  Login,
   PullProgress,
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
@@ -89,11 +89,11 @@ export const imageRoutes: readonly AnyRoute[] = [
   }),
   route({
     method: "POST",
-    path: "/v1/logins/check",
-    operation: "checkLogin",
+    path: "/v1/auth",
+    operation: "checkAuth",
     summary: "Asks a registry whether it accepts a login. The daemon does not keep the login.",
-    body: Login,
+    body: AuthConfig,
     answer: { kind: "nothing" },
-    run: ({ images }, { body, signal }) => images.checkLogin(body, signal),
+    run: ({ images }, { body, signal }) => images.checkAuth(body, signal),
   }),
 ];

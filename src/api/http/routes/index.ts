@@ -4,13 +4,13 @@ import { openApiDocument } from "../openapi.ts";
 import { type AnyRoute, route } from "../route.ts";
 import { channelRoutes } from "./channel-routes.ts";
 import { clusterRoutes } from "./cluster-routes.ts";
+import { containerRoutes } from "./container-routes.ts";
 import { engineRoutes } from "./engine-routes.ts";
 import { explainRoutes } from "./explain-routes.ts";
 import { hostRoutes } from "./host-routes.ts";
 import { imageRoutes } from "./image-routes.ts";
 import { networkRoutes } from "./network-routes.ts";
 import { policyRoutes } from "./policy-routes.ts";
-import { sandboxRoutes } from "./sandbox-routes.ts";
 import { secretRoutes } from "./secret-routes.ts";
 import { serviceRoutes } from "./service-routes.ts";
 import { stackRoutes } from "./stack-routes.ts";
@@ -32,7 +32,7 @@ export const routes: readonly AnyRoute[] = [
   ...explainRoutes,
   ...networkRoutes,
   ...policyRoutes,
-  ...sandboxRoutes,
+  ...containerRoutes,
   ...imageRoutes,
   ...volumeRoutes,
   ...clusterRoutes,

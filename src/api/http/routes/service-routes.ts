@@ -95,10 +95,10 @@ export const serviceRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",
     path: "/v1/services/{service}/rollback",
-    operation: "rollBackService",
+    operation: "rollbackService",
     summary: "Gives a service the configuration back that it had before the last change.",
     answer: { kind: "json", status: 200, schema: ServiceChange },
-    run: ({ services }, { reference }) => services.rollBackService(reference),
+    run: ({ services }, { reference }) => services.rollbackService(reference),
   }),
   route({
     method: "DELETE",

@@ -116,7 +116,7 @@ function denialOf(
 
 /** Returns the narrowest peer by which the policies of `own` can name another end. */
 function peerFor(end: JudgedEnd, own: JudgedEnd): Peer {
-  if (end.kind === "outside" && end.names[0] !== undefined) return { dns: end.names[0] };
+  if (end.kind === "external" && end.names[0] !== undefined) return { dns: end.names[0] };
   if (
     end.kind !== "container" ||
     !end.isPeer ||
@@ -131,7 +131,7 @@ function peerFor(end: JudgedEnd, own: JudgedEnd): Peer {
 function nameOf(end: JudgedEnd): string {
   return end.kind === "container"
     ? end.member.name
-    : ((end.kind === "outside" ? end.names[0] : undefined) ?? end.address);
+    : ((end.kind === "external" ? end.names[0] : undefined) ?? end.address);
 }
 
 function shortened(text: string): string {

@@ -34,8 +34,8 @@ export function hopsOf(scene: Scene, steps: readonly Step[], isVerbose: boolean)
   });
 }
 
-export function placeOf({ place, way }: Step): Pick<TraceHop, "Node" | "Place" | "Way"> {
-  return { Node: place.node.name, Place: place.name, Way: way };
+export function placeOf({ place, way }: Step): Pick<TraceHop, "Node" | "Namespace" | "Direction"> {
+  return { Node: place.node.name, Namespace: place.name, Direction: way === "there" ? "forward" : "return" };
 }
 
 /** Names a rule so that a user finds it: `ip filter INPUT, handle 12: udp dport 4789 drop`. */

@@ -20,7 +20,7 @@ export interface Asker {
 /** Returns the hop in which the source has looked up a name. An address has none. */
 export function nameHops({ name, node }: Asker, to: string, { lookup, service }: Aim): readonly TraceHop[] {
   const { result, addresses, asked } = lookup;
-  const hop = { Node: node, Place: name, Way: "there", Rules: [] as string[] } as const;
+  const hop = { Node: node, Namespace: name, Direction: "forward", Rules: [] as string[] } as const;
   if (result === "address") return [];
   if (addresses.length === 0)
     return [{ ...hop, Step: "lost", Text: `${to} has no address, by ${asked.join(", ") || "/etc/hosts"}` }];

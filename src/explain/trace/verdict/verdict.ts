@@ -31,7 +31,7 @@ export function judge(evidence: Evidence, isVerbose: boolean): Trace {
   const Hops = [...hopsOf(scene, there, isVerbose), ...listenerHop(there.at(-1))];
   if (stop === undefined || stop.last?.way === "back") Hops.push(...hopsOf(scene, back, isVerbose));
   if (stop === undefined)
-    return { Reachable: true, ...success(scene, there.at(-1)), Hops, AlsoFound: [...unseenNodes(scene)] };
+    return { Reachable: true, ...success(scene, there.at(-1)), Hops, OtherFindings: [...unseenNodes(scene)] };
   const { cause, verdict, advice } = stop.failure;
   return {
     Reachable: false,
@@ -39,7 +39,7 @@ export function judge(evidence: Evidence, isVerbose: boolean): Trace {
     Verdict: verdict,
     Advice: advice,
     Hops: [...Hops, lastHop(scene, stop, isVerbose)],
-    AlsoFound: [
+    OtherFindings: [
       ...laterFaults(scene, there),
       ...driftOf(scene, stop.failure),
       ...unseenNodes(scene, stop.failure.quotedError),
@@ -238,7 +238,14 @@ function lastHop({ nodes, container }: Scene, { last, failure }: Stop, isVerbose
   const Node = nodes[0]?.name ?? "";
   const Step = last && dropAfter(last) ? "dropped" : failure.cause === "not-seen" ? "not seen" : "lost";
   if (last === undefined)
-    return { Node, Place: container || Node, Way: "there", Step, Text: "before it was sent", Rules: [] };
+    return {
+      Node,
+      Namespace: container || Node,
+      Direction: "forward",
+      Step,
+      Text: "before it was sent",
+      Rules: [],
+    };
   const Text = failure.detail ?? (hasArrived(last) ? "after it has arrived" : positionText(last));
   return { ...placeOf(last), Step, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
 }

@@ -100,7 +100,7 @@ export class OrderedService {
       Mode: mode,
       ...(mode === "replicated" && { Replicas: replicas }),
       Constraints: constraints,
-      Sandbox: {
+      Container: {
         Command: { Args: ["serve"], Env: [`${secretPrefix}${name}-${edition}`], Mounts },
         Networks: [{ Network: network }],
       },

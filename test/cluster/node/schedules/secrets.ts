@@ -45,10 +45,10 @@ export class Secrets {
 
   #inspect(host: MemoryHost, value: unknown, where: string): void {
     if (JSON.stringify(value)?.includes(secretPrefix) !== true) return;
-    const { id, sandbox } = value as Partial<TaskTemplate>; // the next line finds out whether it is one
-    if (sandbox === undefined || !this.#templates.has(`${host.name} ${id}`))
+    const { id, container } = value as Partial<TaskTemplate>; // the next line finds out whether it is one
+    if (container === undefined || !this.#templates.has(`${host.name} ${id}`))
       this.#leaks.push(`${host.name} has a secret in ${where}, and that is no template of its own tasks`);
-    else this.#see(host, `${host.name} ${id}`, sandbox.Command.Env, where);
+    else this.#see(host, `${host.name} ${id}`, container.Command.Env, where);
   }
 
   #noteTask(host: MemoryHost, value: unknown): void {

@@ -71,7 +71,7 @@ function checkTasks({ hosts }: Scene, manager: Manager, service: OrderedService)
   const matching = service.possible.filter((order) =>
     order === undefined || spec === undefined
       ? order === spec
-      : order.edition === readSecret(spec.Sandbox.Command.Env).edition &&
+      : order.edition === readSecret(spec.Container.Command.Env).edition &&
         (mode === "global" || order.replicas === spec.Replicas),
   );
   assert.ok(matching.length > 0, `the managers have ${name} as nobody has ordered it`);

@@ -163,14 +163,14 @@ const LogConfig = z
   })
   .meta({ id: "LogConfig" });
 
-/** The configuration of a new sandbox; the body of POST /v1/sandboxes. */
-export const SandboxCreate = z
+/** The configuration of a new sandbox; the body of POST /v1/containers. */
+export const ContainerCreate = z
   .strictObject({
     Name: z.string().default("").meta({ description: "Default: a random name." }),
     Labels: StringMap.default({}),
     NetworkMode: z.string().default("").meta({
       description:
-        "host, none or container:SANDBOX. If this and Networks are empty, the sandbox is on the network `bridge`.",
+        "host, none or container:CONTAINER. If this and Networks are empty, the sandbox is on the network `bridge`.",
     }),
     Networks: z.array(EndpointConfig).default([]),
     Netns: z.string().default("").meta({ description: "The path of an existing network namespace to use." }),
@@ -200,20 +200,20 @@ export const SandboxCreate = z
       .meta({ description: "Seconds between the stop signal and SIGKILL." }),
     LogConfig: LogConfig.prefault({}),
   })
-  .meta({ id: "SandboxCreate" });
-export type SandboxCreate = z.infer<typeof SandboxCreate>;
-export type SandboxCreateInput = z.input<typeof SandboxCreate>;
+  .meta({ id: "ContainerCreate" });
+export type ContainerCreate = z.infer<typeof ContainerCreate>;
+export type ContainerCreateInput = z.input<typeof ContainerCreate>;
 
 /** The state of a sandbox in one word. */
-export const SandboxStatus = z
+export const ContainerStatus = z
   .enum(["created", "running", "restarting", "exited"])
-  .meta({ id: "SandboxStatus" });
-export type SandboxStatus = z.infer<typeof SandboxStatus>;
+  .meta({ id: "ContainerStatus" });
+export type ContainerStatus = z.infer<typeof ContainerStatus>;
 
 /** The state of a sandbox's command. */
-export const SandboxState = z
+export const ContainerState = z
   .strictObject({
-    Status: SandboxStatus,
+    Status: ContainerStatus,
     Running: z.boolean(),
     Pid: z
       .number()
@@ -232,11 +232,11 @@ export const SandboxState = z
     StartedAt: Time,
     FinishedAt: Time,
   })
-  .meta({ id: "SandboxState" });
-export type SandboxState = z.infer<typeof SandboxState>;
+  .meta({ id: "ContainerState" });
+export type ContainerState = z.infer<typeof ContainerState>;
 
 /** An endpoint in the description of its sandbox. */
-export const SandboxEndpoint = z
+export const ContainerEndpoint = z
   .strictObject({
     NetworkID: z.string(),
     EndpointID: z.string(),
@@ -253,47 +253,47 @@ export const SandboxEndpoint = z
     GwPriority: z.number().int(),
     DriverOpts: StringMap,
   })
-  .meta({ id: "SandboxEndpoint" });
-export type SandboxEndpoint = z.infer<typeof SandboxEndpoint>;
+  .meta({ id: "ContainerEndpoint" });
+export type ContainerEndpoint = z.infer<typeof ContainerEndpoint>;
 
 /** An address and port at which a published port of a sandbox is open. */
 const PortBinding = z.strictObject({ HostIp: z.string(), HostPort: z.string() }).meta({ id: "PortBinding" });
 
 /** The description of a sandbox. */
-export const Sandbox = z
+export const Container = z
   .strictObject({
     Id: z.string(),
     Name: z.string(),
     Created: Time,
     Labels: StringMap,
     Image: z.string().optional().meta({ description: "The id of its image." }),
-    State: SandboxState,
-    Config: SandboxCreate,
+    State: ContainerState,
+    Config: ContainerCreate,
     SandboxKey: z
       .string()
       .meta({ description: "The path of the sandbox's network namespace. Empty if it has none." }),
     LogPath: z.string(),
     NetworkMode: z.string(),
     Networks: z
-      .record(z.string(), SandboxEndpoint)
+      .record(z.string(), ContainerEndpoint)
       .meta({ description: "The endpoints by the names of their networks." }),
     Ports: z.record(z.string(), z.array(PortBinding)).meta({
       description:
         "Published ports, by `port/protocol`. On networks with gateway mode `routed`, HostIp is the sandbox's own address.",
     }),
   })
-  .meta({ id: "Sandbox" });
-export type Sandbox = z.infer<typeof Sandbox>;
+  .meta({ id: "Container" });
+export type Container = z.infer<typeof Container>;
 
 /** A sandbox in a list. */
-export const SandboxSummary = z
+export const ContainerSummary = z
   .strictObject({
     Id: z.string(),
     Name: z.string(),
     Image: z.string().optional(),
     Command: z.string(),
     Created: Time,
-    State: SandboxStatus,
+    State: ContainerStatus,
     Status: z
       .string()
       .meta({ description: "The state for people to read: Up 3 minutes, Exited (0) 2 hours ago." }),
@@ -306,8 +306,8 @@ export const SandboxSummary = z
       description: "Absent for weft's own containers. cni stands for every other user of the CNI plugin.",
     }),
   })
-  .meta({ id: "SandboxSummary" });
-export type SandboxSummary = z.infer<typeof SandboxSummary>;
+  .meta({ id: "ContainerSummary" });
+export type ContainerSummary = z.infer<typeof ContainerSummary>;
 
 /** The exit status of a command; null when it is unknown. */
 export const WaitResult = z
@@ -316,7 +316,7 @@ export const WaitResult = z
 export type WaitResult = z.infer<typeof WaitResult>;
 
 /** Where `weft run` and `weft attach` connect to a sandbox's command, as root on the same host. */
-export const SandboxConsole = z
+export const ContainerConsole = z
   .strictObject({
     Id: z.string(),
     Socket: z.string().meta({
@@ -333,7 +333,7 @@ export const SandboxConsole = z
     OpenStdin: z.boolean(),
   })
   .meta({ id: "Attachment" }); // its name in the OpenAPI file
-export type SandboxConsole = z.infer<typeof SandboxConsole>;
+export type ContainerConsole = z.infer<typeof ContainerConsole>;
 
 /** An additional program to run in a sandbox. A missing field has the same value as for the sandbox's command. */
 export const ExecCreate = z
@@ -350,7 +350,7 @@ export type ExecCreate = z.infer<typeof ExecCreate>;
 export type ExecCreateInput = z.input<typeof ExecCreate>;
 
 /** A process in a sandbox. */
-export const SandboxProcess = z
+export const ContainerProcess = z
   .strictObject({
     Pid: z.number().int().meta({ description: "The process id on the host." }),
     ParentPid: z.number().int(),
@@ -359,5 +359,5 @@ export const SandboxProcess = z
     MemoryBytes: z.number().int().meta({ description: "Resident memory." }),
     Command: z.string(),
   })
-  .meta({ id: "SandboxProcess" });
-export type SandboxProcess = z.infer<typeof SandboxProcess>;
+  .meta({ id: "ContainerProcess" });
+export type ContainerProcess = z.infer<typeof ContainerProcess>;

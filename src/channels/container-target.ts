@@ -6,17 +6,17 @@ import { CommandStreams, execAttached, type Launcher, resizeTerminal } from "../
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
 
-/** The parts of a daemon that {@link sandboxTarget} uses. */
-export interface SandboxParts {
+/** The parts of a daemon that {@link containerTarget} uses. */
+export interface ContainerParts {
   readonly registry: Pick<ContainerRegistry, "find" | "require">;
-  readonly manager: Pick<ContainerManager, "openSandboxes" | "killSandbox">;
-  readonly host: Pick<HostOperations, "attachSandbox" | "waitSandbox">;
+  readonly manager: Pick<ContainerManager, "openSandboxes" | "killContainer">;
+  readonly host: Pick<HostOperations, "attachContainer" | "waitContainer">;
   readonly launcher: Pick<Launcher, "exec">;
   readonly clock: Clock;
 }
 
-/** Returns what a channel can do in a sandbox. Throws SANDBOX_NOT_RUNNING if it has no network namespace now. */
-export function sandboxTarget(parts: SandboxParts, { id, name }: ContainerRecord): ChannelTarget {
+/** Returns what a channel can do in a sandbox. Throws CONTAINER_NOT_RUNNING if it has no network namespace now. */
+export function containerTarget(parts: ContainerParts, { id, name }: ContainerRecord): ChannelTarget {
   netnsOf(parts, id);
   return {
     exec: async (request, terminal) =>
@@ -26,32 +26,32 @@ export function sandboxTarget(parts: SandboxParts, { id, name }: ContainerRecord
   };
 }
 
-function netnsOf({ registry, manager: { openSandboxes } }: SandboxParts, id: Id): string {
+function netnsOf({ registry, manager: { openSandboxes } }: ContainerParts, id: Id): string {
   const record = registry.require(id);
   const sandbox = openSandboxes.get(openSandboxes.ownerOf(record).id);
   if (sandbox === undefined)
-    throw new WeftError("SANDBOX_NOT_RUNNING", `sandbox ${record.name} is not running`);
+    throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${record.name} is not running`);
   return sandbox.key;
 }
 
 /** Does in the daemon what `weft attach` and `weft run` do on the daemon's own host. */
 async function attachCommand(
-  { host, manager, clock }: SandboxParts,
+  { host, manager, clock }: ContainerParts,
   id: Id,
   { Start, Size }: ChannelAttach,
 ): Promise<AttachedProcess> {
-  const { Socket, Control, Tty } = await host.attachSandbox(id);
+  const { Socket, Control, Tty } = await host.attachContainer(id);
   const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
   if (Tty) resize(Size);
   const streams = new CommandStreams(Socket, clock);
   const left = new AbortController();
-  const ended = host.waitSandbox(id, { start: Start, signal: left.signal });
+  const ended = host.waitContainer(id, { start: Start, signal: left.signal });
   return {
     input: streams.input,
     output: () => streams.output(),
     exitStatus: async () => (await ended).StatusCode,
     resize,
-    kill: (signal) => manager.killSandbox(id, { signal }),
+    kill: (signal) => manager.killContainer(id, { signal }),
     leave() {
       left.abort();
       streams.leave();

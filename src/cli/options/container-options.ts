@@ -1,6 +1,6 @@
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
-import type { SandboxCreateInput } from "../../api/index.ts";
+import type { ContainerCreateInput } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { daemonPath } from "../contexts/daemon-path.ts";
@@ -27,10 +27,10 @@ import { readUserFile } from "./user-file.ts";
 
 // The tables below map the options of `weft run` and `weft sandbox create` to the fields of the API request.
 
-type CommandFields = NonNullable<SandboxCreateInput["Command"]>;
+type CommandFields = NonNullable<ContainerCreateInput["Command"]>;
 type Ulimit = NonNullable<CommandFields["Ulimits"]>[number];
-type RestartPolicy = NonNullable<SandboxCreateInput["RestartPolicy"]>;
-type LogConfig = NonNullable<SandboxCreateInput["LogConfig"]>;
+type RestartPolicy = NonNullable<ContainerCreateInput["RestartPolicy"]>;
+type LogConfig = NonNullable<ContainerCreateInput["LogConfig"]>;
 
 const generalOptions = {
   Name: text("--name <name>", "Name of the sandbox (default: a random name)"),
@@ -80,12 +80,12 @@ export const lifecycleOptions = {
   LogConfig: { flags: "--log-opt <key=value>", help: "max-size=10m or max-file=3", parse: logOption },
 };
 
-const sandboxOptions = {
+const containerOptions = {
   ...generalOptions,
   ...networkOptions,
   ...nameOptions,
   ...lifecycleOptions,
-} satisfies OptionsFor<Omit<SandboxCreateInput, "Command" | "NetworkMode" | "Netns" | "Health">>;
+} satisfies OptionsFor<Omit<ContainerCreateInput, "Command" | "NetworkMode" | "Netns" | "Health">>;
 
 /** Options of both `weft run` and `weft exec`. */
 export const processOptions = {
@@ -115,7 +115,7 @@ export const mountOption = listOf(
 
 const entrypointOptions = {
   Entrypoint: {
-    flags: "--entrypoint <program>",
+    flags: "--entrypoint <executable>",
     help: "Replace the image's entrypoint",
     parse: (program: string) => (program === "" ? [] : [program]),
   },
@@ -163,13 +163,13 @@ export const commandOptions = {
 } satisfies OptionsFor<Omit<CommandFields, "Image" | "Args">>;
 
 /** The values of the options that {@link addSandboxOptions} adds. */
-export type SandboxValues = FieldsOf<typeof sandboxOptions> & FieldsOf<typeof firstNetworkOptions>;
+export type ContainerValues = FieldsOf<typeof containerOptions> & FieldsOf<typeof firstNetworkOptions>;
 
 /** The values of the options that {@link addCommandOptions} adds. */
 export type CommandValues = FieldsOf<typeof commandOptions>;
 
 /** Adds the options of a new sandbox, with or without a command. */
-export function addSandboxOptions(command: Command, environment: CliEnvironment): Command {
+export function addContainerOptions(command: Command, environment: CliEnvironment): Command {
   // -h is the host name.
   command.helpOption("--help", "Print the help");
   addFieldOptions(command, environment, "Options:", generalOptions);
@@ -187,8 +187,8 @@ export function addCommandOptions(command: Command, environment: CliEnvironment)
 }
 
 /** Returns the request for a new sandbox without a command. Throws UsageError. */
-export function sandboxRequest(given: SandboxValues): SandboxCreateInput {
-  const { Networks = [], ...fields } = givenFields(sandboxOptions, given);
+export function containerRequest(given: ContainerValues): ContainerCreateInput {
+  const { Networks = [], ...fields } = givenFields(containerOptions, given);
   return { ...fields, ...networkFields(Networks, givenFields(firstNetworkOptions, given)) };
 }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { closeSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { type SandboxParts, sandboxTarget } from "../../src/channels/sandbox-target.ts";
+import { type ContainerParts, containerTarget } from "../../src/channels/container-target.ts";
 import type { ContainerRecord } from "../../src/containers/index.ts";
 import { systemClock } from "../../src/core/index.ts";
 import { sys } from "../../src/kernel/index.ts";
@@ -15,9 +15,9 @@ function partsWith(host: object = {}) {
   const namespaces = new Map([["owner", { key: "/no/namespace" }]]);
   const kills: unknown[] = [];
   const openSandboxes = { ownerOf: () => ({ id: "owner" }), get: (id: string) => namespaces.get(id) };
-  const manager = { openSandboxes, killSandbox: async (...request: unknown[]) => void kills.push(request) };
+  const manager = { openSandboxes, killContainer: async (...request: unknown[]) => void kills.push(request) };
   const parts: object = { registry: { require: () => record }, manager, host, clock: systemClock };
-  return { parts: parts as SandboxParts, namespaces, kills }; // a target uses nothing else of them
+  return { parts: parts as ContainerParts, namespaces, kills }; // a target uses nothing else of them
 }
 
 /** Listens as a container's monitor does. Returns the descriptor. */
@@ -33,12 +33,12 @@ function listenAt(path: string): number {
 
 test("a sandbox needs a network namespace for a channel, and again for each connection", async () => {
   const { parts, namespaces } = partsWith();
-  const target = sandboxTarget(parts, record);
+  const target = containerTarget(parts, record);
   await assert.rejects(target.connect(80), { message: /^sandbox db listens on no port/ });
   namespaces.clear();
-  const stopped = { code: "SANDBOX_NOT_RUNNING", message: "sandbox db is not running" };
+  const stopped = { code: "CONTAINER_NOT_RUNNING", message: "sandbox db is not running" };
   await assert.rejects(target.connect(80), stopped);
-  assert.throws(() => sandboxTarget(parts, record), stopped);
+  assert.throws(() => containerTarget(parts, record), stopped);
 });
 
 for (const [Tty, Start, sizes] of [
@@ -53,8 +53,8 @@ for (const [Tty, Start, sizes] of [
       writeFileSync(Control, "");
       let waiting: { readonly start: boolean; readonly signal: AbortSignal } | undefined;
       const { parts, kills } = partsWith({
-        attachSandbox: async () => ({ Socket, Control, Tty }),
-        async waitSandbox(_id: string, options: typeof waiting) {
+        attachContainer: async () => ({ Socket, Control, Tty }),
+        async waitContainer(_id: string, options: typeof waiting) {
           waiting = options;
           const monitor =
             sys.acceptNow(listener) ?? assert.fail("the command starts before its client is there");
@@ -63,7 +63,7 @@ for (const [Tty, Start, sizes] of [
           return { StatusCode: 3 };
         },
       });
-      const command = await sandboxTarget(parts, record).attach({ Start, Size: { columns: 80, rows: 24 } });
+      const command = await containerTarget(parts, record).attach({ Start, Size: { columns: 80, rows: 24 } });
       assert.deepEqual([readFileSync(Control, "utf8"), waiting?.start], [sizes, Start]);
       assert.equal(await command.exitStatus(), 3);
       await command.kill("SIGINT");
