@@ -1,6 +1,6 @@
 /**
- * weft: Docker's Container Network Model for Linux, as a library. A {@link Controller} makes networks,
- * endpoints and sandboxes; a {@link Launcher} runs commands in sandboxes.
+ * weft implements Docker's Container Network Model for Linux as a library. Use a {@link Controller} to create
+ * networks, endpoints and sandboxes, and a {@link Launcher} to run processes in sandboxes.
  */
 export * from "./cnm/index.ts";
 export {

@@ -1,36 +1,43 @@
-// A channel is a connection between a client and the daemon of one container. It begins as a request with the header `Upgrade`, and then
-// carries HTTP/2. A manager may be between both, and only copies bytes. docs/internals/channels.md describes the requests.
+// A channel carries the exec, attach and port-forward streams between a client and the daemon that runs a
+// container. It starts as an HTTP `Upgrade` request and then speaks HTTP/2. A manager may proxy it, but only
+// copies bytes. See docs/internals/channels.md.
 import type { Http2Session } from "node:http2";
 
-/** The value of the header `Upgrade`. */
+/** Value of the `Upgrade` header. */
 export const upgradeProtocol = "weft-channel";
 
-/** The header of the answer 101 that says what is at the other end. Its value is percent-encoded. */
+/** Header of the 101 response that describes the remote container. Percent-encoded. */
 export const peerHeader = "weft-peer";
 
-/** The paths of the requests inside a channel. All have the method POST. */
+/** Request paths inside a channel. All use POST. */
 export const channelPaths = {
   stdio: "/stdio",
   stderr: "/stderr",
   exec: "/exec",
   attach: "/attach",
-  /** The port follows. */
+  /** Followed by the port number. */
   port: "/ports/",
 } as const;
 
-/** How many bytes of one stream may be under way. HTTP/2's own 64 KiB would allow 2 MB/s on a line with a round trip of 30 ms. */
+/** Per-stream flow-control window. HTTP/2's 64 KiB default caps throughput at 2 MB/s at 30 ms RTT. */
 const streamWindowBytes = 2 * 1024 * 1024;
 
-/** The same for all streams together. */
+/** Flow-control window shared by all streams on a connection. */
 export const connectionWindowBytes = 4 * streamWindowBytes;
 
-/** The options of both ends. The memory is in MB. Node's default refuses new streams while some hundred others wait for their readers. */
+/**
+ * HTTP/2 options for both client and server. `maxSessionMemory` is in MB. With Node's default, new streams
+ * are rejected once a few hundred others are blocked on slow readers.
+ */
 export const channelOptions = {
   settings: { initialWindowSize: streamWindowBytes, enablePush: false },
   maxSessionMemory: 256,
 } as const;
 
-/** Lets several streams use their whole windows at once. The settings do not change the window of the connection (RFC 9113 §6.9.2). */
+/**
+ * Enlarges the connection window so that several streams can use their full windows concurrently. SETTINGS
+ * frames only affect stream windows (RFC 9113 §6.9.2).
+ */
 export function widenWindow(session: Http2Session): void {
   session.setLocalWindowSize(connectionWindowBytes);
 }

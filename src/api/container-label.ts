@@ -1,2 +1,2 @@
-/** The label of a sandbox with the engine's id of its container. */
+/** Label that links a sandbox to its container ID in an external engine. */
 export const containerLabel = "engine.container-id";

@@ -75,43 +75,40 @@ import type {
   WaitResult,
 } from "./schema/index.ts";
 
-/** Selects lines of a sandbox's output. */
+/** Options for reading a container's logs. */
 export interface LogQuery {
-  /** Number of lines from the end; all lines when not given. */
+  /** Number of lines to return from the end. Defaults to all. */
   readonly tail?: number | undefined;
-  /** Only lines from this time on: RFC 3339, seconds since 1970, or a duration before now, such as 10m. */
+  /** Start time: RFC 3339, Unix seconds, or a relative duration such as 10m. */
   readonly since?: string | undefined;
-  /** Only lines from before this time, in the same formats. */
+  /** End time (exclusive), in the same formats as `since`. */
   readonly until?: string | undefined;
-  /** Continue with new lines until the command has ended or `signal` fires. */
+  /** Keep streaming until the container exits or `signal` fires. */
   readonly follow: boolean;
   readonly signal: AbortSignal;
 }
 
-/** Selects packets. */
 export interface CaptureQuery {
   readonly port?: number | undefined;
   readonly signal: AbortSignal;
 }
 
-/** Selects flows. */
 export interface FlowQuery {
-  /** Go on until `signal` fires. */
+  /** Keep streaming until `signal` fires. */
   readonly follow: boolean;
-  /** Only those that are denied, or that an audited policy would deny. */
+  /** Only flows that are denied, or that a policy in audit mode would deny. */
   readonly denied: boolean;
   readonly network?: string | undefined;
-  /** The name of a container, a service, a node or an outside server, or an address or a subnet. */
+  /** Name of a container, service, node or external server, or an IP address or subnet. */
   readonly from?: string | undefined;
   readonly to?: string | undefined;
-  /** As in a policy, but a port without a protocol is that of any. */
+  /** Same syntax as in a policy, except that a bare port number matches any protocol. */
   readonly port?: string | undefined;
   readonly signal: AbortSignal;
 }
 
-/** Selects events. */
 export interface EventQuery {
-  /** Only events after this one: an event's id, or a time as in {@link LogQuery}. Only new events when not given. */
+  /** Replay events after this event ID or time (see {@link LogQuery}). Defaults to new events only. */
   readonly since?: string | undefined;
   /** The time at which the stream ends. */
   readonly until?: string | undefined;
@@ -120,11 +117,10 @@ export interface EventQuery {
 }
 
 /**
- * The parts of a host's daemon that answer requests, independent of how clients reach them. `reference` is a name, an id,
- * or the beginning of an id. The requests have already passed their schemas. A refused request throws a WeftError and
- * changes nothing.
+ * The daemon's API, independent of the transport. `reference` is a name, an ID or an ID prefix. Requests are
+ * already schema-validated. A rejected request throws a WeftError and changes nothing.
  *
- * The routes call these interfaces and not the classes, because the classes are in folders that api may not import.
+ * Routes depend on these interfaces because the api layer may not import the implementations.
  */
 export interface HostService {
   readonly networks: NetworkOperations;
@@ -142,195 +138,200 @@ export interface HostService {
   readonly explain: ExplainOperations;
 }
 
-/** The parts that a copy of the host has for POST /v1/plan. The other parts involve other hosts or other programs. */
+/** The operations that support dry runs (POST /v1/plan). The rest involve other hosts or processes. */
 export type PlannedService = Pick<HostService, "networks" | "containers" | "host">;
 
-/** The operations on networks. */
 export interface NetworkOperations {
   createNetwork(request: NetworkCreate): Promise<Created>;
-  /** Returns the networks in the order of their creation, without their containers. */
+  /** Lists networks in creation order, omitting their containers. */
   networks(filters: Filters): readonly Network[];
   network(reference: string, options: { readonly verbose: boolean }): Promise<Network>;
   removeNetwork(reference: string, options?: { readonly force: boolean }): Promise<void>;
-  /** Removes the networks that no sandbox uses. */
+  /** Removes unused networks. */
   pruneNetworks(filters: Filters): Promise<PruneReport>;
   connect(network: string, request: NetworkConnect): Promise<void>;
   disconnect(network: string, request: NetworkDisconnect): Promise<void>;
-  /** Gives the programs of this host the network's names and VIPs. */
+  /** Makes the network's DNS names and VIPs available to host processes. */
   exposeNetwork(reference: string): Promise<Exposure>;
   unexposeNetwork(reference: string): Promise<void>;
 }
 
-/** The operations on network policies. Those of an overlay network need a manager. */
+/** Network policy operations. Policies on overlay networks require a manager. */
 export interface PolicyOperations {
-  /** Resolves when the policies hold. Throws POLICY_REJECTED. */
+  /** Resolves once the policies are enforced. Throws POLICY_REJECTED. */
   applyPolicies(request: PolicyApply): Promise<PolicyReport>;
-  /** Returns the policies by their names. The filters are `name`, `network` and `stack`. */
+  /** Lists policies sorted by name. Filters: `name`, `network`, `stack`. */
   policies(filters: Filters): readonly PolicyInfo[];
   policy(name: string): PolicyInfo;
-  /** Removes all or none. Throws POLICY_NOT_FOUND, and POLICY_REJECTED if a test of another policy would fail. */
+  /** Atomic. Throws POLICY_NOT_FOUND, or POLICY_REJECTED if removal would break another policy's tests. */
   removePolicies(names: readonly string[]): Promise<PolicyReport>;
   matrix(network: string): Promise<PolicyMatrix>;
-  /** Yields the flows of this host, and on a manager those of all nodes. Throws for an invalid query before the first item. */
+  /**
+   * Streams local flows, or cluster-wide flows on a manager. An invalid query throws before the first item.
+   */
   flows(query: FlowQuery): AsyncIterable<FlowReport>;
 }
 
-/** The operations that change sandboxes and their commands. */
+/** Container lifecycle operations. */
 export interface ContainerOperations {
-  /** Creates a sandbox with its networks. With `start`, the command runs in the background when this resolves. */
+  /** Creates a container and connects its networks. With `start`, also starts it in the background. */
   createContainer(request: ContainerCreate, options: { readonly start: boolean }): Promise<Created>;
   removeContainer(reference: string, options: { readonly force: boolean }): Promise<void>;
   startContainer(reference: string): Promise<void>;
-  /** `timeout`: seconds until SIGKILL; the sandbox's own stop timeout when undefined. */
+  /** `timeout` is the number of seconds before SIGKILL. Defaults to the container's stop timeout. */
   stopContainer(reference: string, options: { readonly timeout: number | undefined }): Promise<void>;
   killContainer(reference: string, options: { readonly signal: string }): Promise<void>;
   restartContainer(reference: string, options: { readonly timeout: number | undefined }): Promise<void>;
 }
 
-/** The operations on the host's images. */
 export interface ImageOperations {
-  /** Returns the images, newest first. The filters are `reference`, `label` and `dangling`. */
+  /** Lists images, newest first. Filters: `reference`, `label`, `dangling`. */
   images(filters: Filters): readonly Image[];
   image(reference: string): Image;
-  /** Yields the steps of a pull. The last item has the image or the error. `signal` ends the pull, which leaves nothing then. */
+  /** Streams pull progress, ending with the image or an error. `signal` cancels the pull and cleans up. */
   pullImage(request: ImagePull, signal: AbortSignal): AsyncIterable<PullProgress>;
   importImage(request: ImageImport, signal: AbortSignal): Promise<Image>;
   loadImages(request: ImageLoad, signal: AbortSignal): Promise<readonly Image[]>;
   tagImage(reference: string, name: string): Promise<void>;
-  /** With `force`, removes also an image with several names, and the name of an image that a sandbox has. */
+  /** `force` allows removing an image with multiple tags, or untagging one that a container uses. */
   removeImage(reference: string, options: { readonly force: boolean }): Promise<ImageRemoval>;
-  /** Removes the images that no sandbox has: with `all` all of them, and otherwise those without a tag. */
+  /** Removes unused untagged images, or every unused image with `all`. */
   pruneImages(options: { readonly all: boolean }): Promise<ImageRemoval>;
-  /** Asks the registry whether it accepts a login. The daemon does not keep the login. */
+  /** Verifies credentials against the registry without storing them. */
   checkAuth(login: AuthConfig, signal: AbortSignal): Promise<void>;
 }
 
-/** The operations on the host's volumes. */
 export interface VolumeOperations {
   createVolume(request: VolumeCreate): Promise<Volume>;
-  /** Returns the volumes by their names. The filters are `name`, `label` and `dangling`. */
+  /** Lists volumes sorted by name. Filters: `name`, `label`, `dangling`. */
   volumes(filters: Filters): readonly Volume[];
   volume(name: string): Volume;
   removeVolume(name: string): Promise<void>;
-  /** Removes the volumes that no sandbox has and that pass the filters. */
+  /** Removes unused volumes that match the filters. */
   pruneVolumes(filters: Filters): Promise<VolumeRemoval>;
 }
 
-/** The operations on the cluster's secrets, or on its configs. All throw NOT_IN_CLUSTER and NOT_A_MANAGER. */
+/** Operations shared by secrets and configs. All can throw NOT_IN_CLUSTER or NOT_A_MANAGER. */
 export interface SecretOperations {
   create(request: SecretCreate): Promise<Created>;
-  /** Returns the latest version of each, by their names. The filters are `id`, `name` and `label`. */
+  /** Lists the latest version of each secret, sorted by name. Filters: `id`, `name`, `label`. */
   list(filters: Filters): readonly Secret[];
   inspect(reference: string): Secret;
   remove(reference: string): Promise<void>;
 }
 
-/** The operations on the cluster and its nodes. All but `init` and `join` throw NOT_IN_CLUSTER on a host without one. */
+/** Cluster and node operations. All but `init` and `join` throw NOT_IN_CLUSTER on a standalone host. */
 export interface ClusterOperations {
-  /** Yields a file with all records and secrets of the cluster. It works without a quorum too. */
+  /** Streams a backup of all cluster records and secrets. Works even without a quorum. */
   backupCluster(): Promise<AsyncIterable<Uint8Array>>;
-  /** Makes this host the only manager of the cluster in a backup. */
+  /** Restores a cluster from a backup, with this host as its only manager. */
   restoreCluster(request: ClusterRestore): Promise<ClusterMembership>;
   /** Creates a cluster with this host as its first manager. */
   init(request: ClusterInit): Promise<ClusterMembership>;
   join(request: ClusterJoin): Promise<ClusterMembership>;
-  /** With `force`, leaves also if sandboxes use the cluster's networks, as the last manager, or if no manager answers. */
+  /** `force` leaves even if cluster networks are in use, this is the last manager, or no manager responds. */
   leave(options: { readonly force: boolean }): Promise<void>;
   inspect(): Promise<Cluster>;
   update(request: ClusterUpdate): Promise<void>;
-  /** Returns what a host needs to join with this role. */
+  /** Returns the join token for the given role. */
   joinToken(role: NodeRole, options: JoinTokenOptions): Promise<JoinToken>;
 
-  /** Describes the keys by which the nodes encrypt what they send to each other. */
+  /** Describes the keys that encrypt traffic between nodes. */
   keys(): Promise<ClusterKeys>;
-  /** Begins to replace the keys. */
+  /** Starts rotating the encryption keys. */
   rotateKeys(): Promise<void>;
-  /** Begins to replace the CA, the certificates of all nodes, and the join tokens. */
+  /** Starts rotating the CA, all node certificates and the join tokens. */
   rotateCa(): Promise<void>;
 
-  /** Returns the nodes in the order in which they joined. The filters are `id`, `name`, `label` and `role`. */
+  /** Lists nodes in join order. Filters: `id`, `name`, `label`, `role`. */
   nodes(filters: Filters): Promise<readonly Node[]>;
-  /** `reference` may also be `self`, for this node. */
+  /** Pass `self` as `reference` for the local node. */
   node(reference: string): Promise<Node>;
   updateNode(reference: string, request: NodeUpdate): Promise<void>;
-  /** With `force`, removes also a node that is ready. */
+  /** `force` removes the node even if it is ready. */
   removeNode(reference: string, options: { readonly force: boolean }): Promise<void>;
 }
 
-/** The operations on the cluster's services. All throw NOT_IN_CLUSTER and NOT_A_MANAGER. */
+/** Service and stack operations. All can throw NOT_IN_CLUSTER or NOT_A_MANAGER. */
 export interface ServiceOperations {
   createService(request: ServiceRequest): Promise<ServiceChange>;
-  /** Returns the services by their names. The filters are `id`, `name`, `label` and `mode`. */
+  /** Lists services sorted by name. Filters: `id`, `name`, `label`, `mode`. */
   services(filters: Filters): Promise<readonly Service[]>;
   service(reference: string): Promise<Service>;
-  /** Returns the tasks by their slots, and in each slot the newest first. */
+  /** Lists tasks sorted by slot, newest first within a slot. */
   tasks(service: string): Promise<readonly Task[]>;
-  /** Returns the tasks of all services. The filters are `id`, `name`, `service`, `node`, `label`, `state` and `desired-state`. */
+  /** Lists all tasks. Filters: `id`, `name`, `service`, `node`, `label`, `state`, `desired-state`. */
   clusterTasks(filters: Filters): Promise<readonly Task[]>;
-  /** Yields services and their tasks, and then each change. Ends when one is removed, or this host is no manager any more. */
+  /**
+   * Streams a snapshot of the services and their tasks, followed by updates. Ends when one of the services is
+   * removed or this host stops being a manager.
+   */
   serviceProgress(references: readonly string[], signal: AbortSignal): AsyncIterable<ServiceProgress>;
-  /** `version` is the service's version that the request is based on. */
+  /** `version` is the service version that the update is based on. */
   updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange>;
-  /** Yields the output of a service's tasks on all nodes. `tail` counts for each task. */
+  /** Streams the logs of a service's tasks from all nodes. `tail` applies per task. */
   serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
   rollbackService(reference: string): Promise<ServiceChange>;
   removeService(reference: string): Promise<void>;
-  /** Creates or changes all networks and services of a stack, or none. */
+  /** Atomically creates or updates a stack's networks and services. */
   deployStack(name: string, spec: StackSpec, signal?: AbortSignal): Promise<readonly StackChange[]>;
-  /** Resolves when the stack's tasks have ended and its networks are gone. */
+  /** Resolves once the stack's tasks have stopped and its networks are removed. */
   removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]>;
-  /** Lists the volumes of all nodes. The filters are `name`, `label` and `dangling`. */
+  /** Lists volumes on all nodes. Filters: `name`, `label`, `dangling`. */
   clusterVolumes(filters: Filters): Promise<readonly NodeVolumes[]>;
   /** Removes a volume's bindings on one node. Throws VOLUME_NOT_FOUND, VOLUME_IN_USE and VOLUME_CONFLICT. */
   releaseVolume(name: string, move: VolumeMove): Promise<VolumeRelease>;
 }
 
-/** What takes over the connection of a request. */
+/** Handler that takes over a connection after an HTTP upgrade. */
 export interface Upgrade {
-  /** Says what is at the other end, such as `task web.1.0123456789ab on node2`. */
+  /** Describes the remote container, such as `task web.1.0123456789ab on node2`. */
   readonly peer: string;
-  /** Is called once, also if the client has gone meanwhile. The server destroys the connection when it closes. */
+  /** Called exactly once, even if the client has disconnected. Server shutdown destroys the connection. */
   take(connection: Duplex): void;
 }
 
-/** The operations that open a channel to a container; see schema/channel.ts. */
+/** Opens channels for exec, attach and port forwarding; see schema/channel.ts. */
 export interface ChannelOperations {
-  /** Throws CONTAINER_NOT_FOUND and CONTAINER_NOT_RUNNING. */
+  /** Throws CONTAINER_NOT_FOUND or CONTAINER_NOT_RUNNING. */
   containerStream(reference: string): Upgrade;
   /**
-   * `reference` names a task, a slot or a service. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, SERVICE_NOT_FOUND, TASK_NOT_RUNNING,
-   * NODE_UNREACHABLE and QUOTA_EXCEEDED.
+   * `reference` names a task, a slot or a service. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, SERVICE_NOT_FOUND,
+   * TASK_NOT_RUNNING, NODE_UNREACHABLE and QUOTA_EXCEEDED.
    */
   taskStream(reference: string, signal: AbortSignal): Promise<Upgrade>;
 }
 
-/** The operations on container engines whose containers use weft's networks. */
+/** Integration with external container engines that use weft networks. */
 export interface EngineOperations {
   engines(): Promise<readonly Engine[]>;
-  /** Lets an engine use weft's networks. Replaces the engine of the same name. */
+  /** Registers an engine, replacing any existing one with the same name. */
   addEngine(engine: EngineAdd): Promise<EngineChanges>;
   removeEngine(name: string): Promise<EngineChanges>;
-  /** Connects an engine's container to a network. Creates its sandbox first if it has none. */
+  /** Connects an engine's container to a network, creating its sandbox if needed. */
   createAttachment(request: Attach): Promise<ContainerEndpoint>;
-  /** Disconnects an engine's container, and removes its sandbox with its last network. Does nothing if that is done already. */
+  /** Disconnects an engine's container, and removes its sandbox if no networks remain. Idempotent. */
   removeAttachment(request: Detach): Promise<void>;
 }
 
-/** The operations that say how the network is, and why something does not work. */
+/** Observability and troubleshooting operations. */
 export interface ExplainOperations {
-  /** Throws CONTAINER_NOT_FOUND and NODE_UNREACHABLE. A target that cannot be reached is no error. */
+  /** Throws CONTAINER_NOT_FOUND or NODE_UNREACHABLE. An unreachable target is not an error. */
   trace(request: TraceRequest): Promise<Trace>;
-  /** Yields a pcapng file. Throws CONTAINER_NOT_FOUND and CONTAINER_NOT_RUNNING before the first piece. */
+  /** Streams a pcapng file. Throws CONTAINER_NOT_FOUND or CONTAINER_NOT_RUNNING before the first chunk. */
   capture(reference: string, query: CaptureQuery): AsyncIterable<Uint8Array>;
   /**
-   * Yields events until `until` or `signal`, beginning when the first item is requested. Throws for an invalid query
-   * before the first item.
+   * Streams events until `until` is reached or `signal` fires. The subscription starts on the first read,
+   * which throws if the query is invalid.
    */
   events(query: EventQuery): AsyncIterable<Event>;
   stats(): Promise<readonly ContainerStats[]>;
   /** Throws NOT_IN_CLUSTER. */
   pingNodes(): Promise<readonly NodePing[]>;
-  /** This and the next three ask all nodes. A host without a cluster asks itself. They throw NOT_A_MANAGER and NO_QUORUM. */
+  /**
+   * The `cluster*` methods query every node, or just this host if it is standalone. They can throw
+   * NOT_A_MANAGER or NO_QUORUM.
+   */
   clusterDoctor(): Promise<readonly NodeList<Finding>[]>;
   clusterEngines(): Promise<readonly NodeList<Engine>[]>;
   clusterStats(): Promise<readonly NodeList<ContainerStats>[]>;
@@ -340,31 +341,30 @@ export interface ExplainOperations {
   ): Promise<readonly NodeList<ContainerSummary>[]>;
 }
 
-/** The other operations: they describe the host and its sandboxes, check the host, and wait. */
+/** Host and container inspection, health checks and maintenance. */
 export interface HostOperations {
   version(): Version;
   info(): Info;
 
-  /** Returns the running sandboxes, newest first. With `all`, returns the others too. */
+  /** Lists running containers, newest first. `all` includes those that are not running. */
   containers(filters: Filters, options: { readonly all: boolean }): readonly ContainerSummary[];
   container(reference: string): Promise<Container>;
   /**
-   * Resolves when the sandbox's command has ended, or at once when it is not running. With `start`, first starts the
-   * command and then waits for the end of this run only.
+   * Resolves when the container exits, or immediately if it is not running. With `start`, starts the
+   * container first and waits for that run only.
    */
   waitContainer(
     reference: string,
     options: { readonly start: boolean; readonly signal: AbortSignal },
   ): Promise<WaitResult>;
   /**
-   * Yields the command's standard output and error as whole lines of the CRI's log format, `TIME stdout|stderr F|P
-   * TEXT`. P marks a piece of an output line, F the last piece. Throws before the first chunk when the sandbox does not
-   * exist.
+   * Streams stdout and stderr as complete lines in the CRI log format, `TIME stdout|stderr F|P TEXT`. P marks
+   * a partial line and F its final part. Throws before the first chunk if the container does not exist.
    */
   logs(reference: string, query: LogQuery): AsyncIterable<Uint8Array>;
   /**
-   * Returns where to connect to a sandbox's command. Prepares a command that was never started for its start, so that
-   * the client receives all of its output. Throws CONTAINER_NOT_RUNNING when the command has ended or waits for a
+   * Returns the console address for attaching to a container. If the container has never started, prepares it
+   * first so that the client misses no output. Throws CONTAINER_NOT_RUNNING if it has exited or is waiting to
    * restart.
    */
   attachContainer(reference: string): Promise<ContainerConsole>;
@@ -375,8 +375,8 @@ export interface HostOperations {
   repair(): Promise<RepairReport>;
   doctor(): Promise<readonly Finding[]>;
   plan(request: PlanRequest): Promise<Plan>;
-  /** Returns the daemon's metrics in Prometheus' text format. */
+  /** Returns the daemon's metrics in the Prometheus text format. */
   metrics(): Promise<string>;
-  /** Yields a consistent copy of the store as the content of one file. */
+  /** Streams a consistent snapshot of the store as a single file. */
   backup(signal: AbortSignal): AsyncIterable<Uint8Array>;
 }

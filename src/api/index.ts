@@ -1,4 +1,4 @@
-// The HTTP API: its schemas, its routes, its server and its client.
+// The HTTP API: schemas, routes, server and client.
 // Start with http/routes/index.ts.
 // May import: policy, ports, core.
 

@@ -2,20 +2,17 @@ import { isWeftError, WeftError } from "../core/index.ts";
 import { type ExposedPort, parseExposedRange } from "../ports/index.ts";
 import type { Filters } from "./schema/index.ts";
 
-/** The filters of a list. Each key has a function that tells whether an item matches a value. */
+/** The filters that a list endpoint supports, by key. */
 export type FilterKeys<T> = Readonly<Record<string, FilterKey<T>>>;
 
-/**
- * A test, or a function that parses a value once and returns the test. It throws INVALID_OPTION for an invalid value.
- */
+/** A predicate, or a parser that builds one from the filter value and may throw INVALID_OPTION. */
 export type FilterKey<T> =
   | ((thing: T, value: string) => boolean)
   | { readonly read: (value: string) => (thing: T) => boolean };
 
 /**
- * Returns a function that is true for items that pass the filters. An item must match every key. For each key it must
- * match at least one value, but for `label` all values, and for a key with `!` at its end none. Throws INVALID_OPTION for
- * an unknown key.
+ * Compiles filters into a predicate. Keys are ANDed and a key's values are ORed, except that `label` values
+ * are ANDed. A trailing `!` negates a key. Throws INVALID_OPTION for an unknown key.
  */
 export function filterBy<T>(filters: Filters, keys: FilterKeys<T>): (thing: T) => boolean {
   const tests = Object.entries(filters).map(([given, values]) => {
@@ -40,8 +37,8 @@ export function filterBy<T>(filters: Filters, keys: FilterKeys<T>): (thing: T) =
 }
 
 /**
- * The filters `id` and `name` of lists. As with Docker, a value of `name` is a regular expression, which may assume a
- * slash before the name: `^/web$`. A value of `id` describes the beginning of an id.
+ * The `id` and `name` filters. As in Docker, `name` is a regular expression that may match a leading slash
+ * (`^/web$`), and `id` matches an ID prefix.
  */
 export const identityKeys: Readonly<
   Record<"id" | "name", FilterKey<{ readonly id: string; readonly name: string }>>
@@ -61,8 +58,8 @@ export const identityKeys: Readonly<
 };
 
 /**
- * Parses a regular expression, which may begin with Go's flags: `(?i)web`. Throws INVALID_OPTION. An expression such as
- * `(a+)+$` can keep the daemon busy, but whoever may use its socket can do as much as root anyway.
+ * Parses a regular expression with optional Go-style flags, such as `(?i)web`. Throws INVALID_OPTION. ReDoS
+ * (`(a+)+$`) is not a concern, because socket access is already equivalent to root.
  */
 function parsePattern(key: string, value: string): RegExp {
   const [, flags = "", pattern = ""] = /^(?:\(\?([ims]+)\))?(.*)$/s.exec(value) ?? [];
@@ -103,7 +100,7 @@ export function parseWord(key: string, value: string, known: readonly string[]):
   );
 }
 
-/** Returns a filter whose value is one of the `known` words, in any case. `wordOf` returns an item's word. */
+/** Builds a case-insensitive enum filter. `wordOf` returns the item's value to compare. */
 export function wordKey<T>(
   key: string,
   known: readonly string[],
@@ -117,10 +114,7 @@ export function wordKey<T>(
   };
 }
 
-/**
- * Parses a port filter such as `80` or `8080-8090/udp`. Returns a function that is true if any of the given ports
- * matches. Throws INVALID_OPTION.
- */
+/** Compiles a port filter such as `80` or `8080-8090/udp` into a predicate. Throws INVALID_OPTION. */
 export function parsePorts(key: string, value: string): (ports: readonly ExposedPort[]) => boolean {
   try {
     const { protocol, first, last } = parseExposedRange(value);

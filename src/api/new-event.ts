@@ -1,6 +1,6 @@
 import type { Event } from "./schema/index.ts";
 
-/** A new event. The log adds the id and the time. */
+/** An event before the event log assigns its ID and timestamp. */
 export type NewEvent = Pick<Event, "Type" | "Action"> & {
   readonly Actor: {
     readonly Id: string;

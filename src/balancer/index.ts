@@ -1,4 +1,4 @@
-// The rules that spread connections over the tasks of a service.
+// nftables rules that load-balance connections across a service's tasks.
 // Start with plan.ts.
 // May import: ports, kernel, store, core.
 

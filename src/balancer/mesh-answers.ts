@@ -5,27 +5,29 @@ import { nftables } from "../kernel/netlink/index.ts";
 const { ct, expressionClause, masked, match, meta, payloadBits, priorities, rules, setMeta, withBits } =
   nftables;
 
-/** Where an Ethernet header has the two parts of a node's MAC address, in bytes. */
+/** Byte offsets in the Ethernet header of a node MAC's two parts: the prefix and the node number. */
 const destination = { prefix: 0, number: 4 } as const;
 const source = { prefix: 6, number: 10 } as const;
 
 /**
- * The upper half of an answer's mark: "we" in ASCII. The lower half is the host's number. Programs in the task set marks too, as VPNs
- * do, and the hook `egress` cannot ask conntrack whether a packet is an answer.
+ * Upper half of a reply's fwmark, "we" in ASCII. The lower half is the node number. The tag is needed because
+ * workloads such as VPNs set their own marks, and the `egress` hook can't use conntrack to identify replies.
  */
 const answerTag = { bits: 0x7765_0000, mask: 0xffff_0000 } as const;
-/** The last priority before NF_IP_PRI_CONNTRACK_CONFIRM. The task's own routes and rules have seen the task's own mark by then. */
+/** Just before NF_IP_PRI_CONNTRACK_CONFIRM, so the task's routes and rules see its original mark. */
 const afterAllRules = 2 ** 31 - 2;
 
 const isHost = ({ prefix }: { readonly prefix: number }) =>
   match(payloadBits("link", prefix * 8, 32), "==", nodeMacPrefix);
 
 /**
- * Returns the objects by which a task answers through the host that its client asked. The client's address is not translated, so the
- * task's routes would send the answer to the task's own host, which does not know the connection.
+ * Plans the rules that send a task's replies back through the ingress node. The routing mesh preserves the
+ * client IP, so normal routing would send replies to the task's own node, which has no NAT state for the
+ * connection.
  *
- * The number of the asking host becomes the connection's conntrack zone. An answer gets the zone into its mark, and from there into
- * its destination MAC address. `link` is the interface of the task's default route. Needs Linux 5.16, for the hook `egress`.
+ * The ingress node's number is saved as the conntrack zone. On replies, it is copied to the fwmark and from
+ * there into the destination MAC. `link` is the task's default route interface. The `egress` hook requires
+ * Linux 5.16.
  */
 export function planMeshAnswers(netns: NetnsRef, link: string): readonly KernelObject[] {
   const remember = [
@@ -57,7 +59,8 @@ export function planMeshAnswers(netns: NetnsRef, link: string): readonly KernelO
       hook: { ...filter, hook: "postrouting", priority: afterAllRules },
       rules: rules("inet", [mark]),
     },
-    // A client may use the same source port through two hosts. With a NAT chain, the kernel changes the second connection's port.
+    // A client may reuse a source port via two ingress nodes. An empty NAT chain makes the kernel remap the
+    // second one.
     ports: { hook: { type: "nat", hook: "input", priority: priorities.srcnat, policy: "accept" }, rules: [] },
   } as const;
   const egress = {
@@ -68,7 +71,7 @@ export function planMeshAnswers(netns: NetnsRef, link: string): readonly KernelO
   return [
     { kind: "nft-table", netns, definition: { ...table, family: "inet", chains } },
     { kind: "nft-table", netns, definition: { ...table, family: "netdev", chains: { egress } } },
-    // Linux 6.1 would otherwise choose the socket before it changes the port.
+    // With early demux, Linux 6.1 would pick the socket before remapping the port.
     { kind: "sysctl", netns, key: "net/ipv4/ip_early_demux", value: "0" },
   ];
 }

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { addressFromBytes, type IpAddress, isIpv4 } from "../core/index.ts";
 import type { MeshPort, VirtualService } from "./virtual-service.ts";
 
-/** Returns all ports of a service in the routing mesh. Those without `on` are open at all addresses. */
+/** Returns all of a service's routing mesh ports. Those without `on` listen on every address. */
 export function meshPortsOf({
   ports,
   boundPorts = [],
@@ -10,14 +10,13 @@ export function meshPortsOf({
   return [...ports, ...boundPorts];
 }
 
-/** Whether a service has a port in the routing mesh. */
 export function hasMeshPorts(service: Pick<VirtualService, "ports" | "boundPorts">): boolean {
   return meshPortsOf(service).length > 0;
 }
 
 /**
- * Returns the IPv4 address at which the proxy reaches a port of the mesh that is open at one address. Each IPv6 address gets an
- * address in 127.128.0.0/10, because another service may have the same port at 127.0.0.1.
+ * Returns the IPv4 address that the proxy uses to reach a mesh port bound to `hostAddress`. IPv6 addresses
+ * are hashed into 127.128.0.0/10, because another service may publish the same port on 127.0.0.1.
  */
 export function addressForProxy(hostAddress: IpAddress): IpAddress {
   if (isIpv4(hostAddress)) return hostAddress;

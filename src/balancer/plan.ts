@@ -14,8 +14,8 @@ import {
 import type { OpenMeshPort, Target, VirtualService } from "./virtual-service.ts";
 
 /**
- * Returns the objects that lead the connections of the sandbox at `netns`, or those of the host's programs, from a VIP to the targets
- * of the VIP's family. `client` tells this namespace from all others in the cluster.
+ * Plans the rules in `netns` (a sandbox or the host) that balance a VIP across targets of the same address
+ * family. `client` uniquely identifies the namespace in the cluster.
  */
 export function planVip(
   netns: NetnsRef,
@@ -26,7 +26,7 @@ export function planVip(
 ): readonly KernelObject[] {
   const family = familyOf(vip);
   const own = targets.filter(({ address }) => familyOf(address) === family);
-  // The sandbox counts as one client, also if it forwards for others. So a single slot keeps the sandbox with the same task.
+  // A sandbox counts as one client even if it forwards traffic, so a single slot provides session affinity.
   const slots = balance === "client" ? slotsByKey([client], own) : slotsInTurn(own);
   return serviceObjects(
     netns,
@@ -39,7 +39,10 @@ export function planVip(
 
 const clientKeys = Array.from({ length: byClient.slots }, (_, slot) => String(slot));
 
-/** Returns the objects that lead a port at its address, or else at all of the host's addresses of `family`, to the targets of this family. */
+/**
+ * Plans the rules that balance a published port across the targets in `family`. Without a `hostAddress`, they
+ * match every local address.
+ */
 export function planMeshPort(
   family: Family,
   { protocol, hostAddress, hostPort, port }: OpenMeshPort,

@@ -5,23 +5,23 @@ import type { Target } from "./virtual-service.ts";
 const mostSlots = 10_080;
 
 /**
- * How many slots a service can have. A rule can only count to a constant, so each size has a chain. Most services have few
- * tasks, and get one slot for each task. The large sizes have many divisors.
+ * Supported slot counts. An nftables modulus must be a constant, so each count needs its own chain. Most
+ * services are small and get one slot per task. The larger counts are chosen to have many divisors.
  */
 export const slotCounts = [1, 2, 3, 4, 5, 6, 60, 420, 2520, mostSlots] as const;
 
-/** Returns the smallest of {@link slotCounts} with room for so many slots. */
+/** Rounds `filled` up to the next of {@link slotCounts}, capped at the largest. */
 export function slotCountFor(filled: number): number {
   return slotCounts.find((count) => count >= filled) ?? mostSlots;
 }
 
 /**
- * Returns the targets in the order in which they get connections, in whole rounds. They fill more than half of one of
- * {@link slotCounts}. The order of `targets` does not matter.
+ * Builds a weighted round-robin schedule, repeating full rounds to fill more than half of one of
+ * {@link slotCounts}. The result is independent of the order of `targets`.
  */
 export function slotsInTurn(targets: readonly Target[]): readonly IpAddress[] {
   const unit = targets.reduce((divisor, { weight }) => greatestCommonDivisor(divisor, weight), 0);
-  // The turns of a heavy target are spread evenly over the round.
+  // Spread each target's slots evenly across the round.
   const round = targets
     .flatMap(({ address, weight }) =>
       Array.from({ length: weight / unit }, (_, turn) => ({ address, at: (turn + 0.5) / weight })),
@@ -36,8 +36,9 @@ export function slotsInTurn(targets: readonly Target[]): readonly IpAddress[] {
 }
 
 /**
- * Returns a target for each key, or nothing without targets. A key changes its target only if this target goes, or for a new
- * target. The method is weighted rendezvous hashing (Schindelhauer and Schomaker, "Weighted distributed hash tables", 2005).
+ * Assigns each key a target using weighted rendezvous hashing (Schindelhauer and Schomaker, "Weighted
+ * distributed hash tables", 2005). A key only moves off a removed target or onto a new one. Returns [] if
+ * there are no targets.
  */
 export function slotsByKey(keys: readonly string[], targets: readonly Target[]): readonly IpAddress[] {
   const hashed = targets.map((target) => ({ ...target, hash: hashOf(target.address) }));
@@ -45,7 +46,7 @@ export function slotsByKey(keys: readonly string[], targets: readonly Target[]):
     let nearest: IpAddress | undefined;
     let least = Number.POSITIVE_INFINITY;
     for (const { address, weight, hash } of hashed) {
-      // Mixing two hashes gives the hash of the pair, which saves thousands of digests.
+      // Mix the two hashes instead of hashing each pair, which saves thousands of SHA-256 calls.
       const product = Math.imul(key | 1, hash | 1);
       const fraction = ((Math.imul(product ^ (product >>> 16), hash | 1) >>> 0) + 0.5) / 2 ** 32;
       const distance = -Math.log(fraction) / weight;

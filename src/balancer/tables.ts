@@ -23,8 +23,9 @@ const {
 } = nftables;
 
 /**
- * A table that spreads connections over tasks. The map `services` leads a connection to the chain for its service's number of
- * slots. The chain chooses a slot, and the map `slots` has the slot's task. Only the first packet of a connection meets the rules.
+ * An nftables load-balancing table. The `services` map dispatches a connection to the chain for the service's
+ * slot count. That chain picks a slot, and the `slots` map resolves it to a task. Only a connection's first
+ * packet traverses the rules.
  */
 export type BalancerTable = NftTableObject["definition"] & {
   readonly sets: Readonly<Record<"services" | "slots", nftables.SetType>>;
@@ -32,48 +33,52 @@ export type BalancerTable = NftTableObject["definition"] & {
 
 type TableFamily = "ip" | "ip6";
 
-/** Returns the name of the chain that chooses among `filled` slots in turn. */
+/** Returns the name of the round-robin chain for `filled` slots. */
 export function chainFor(filled: number): string {
   return filled === 0 ? "no-task" : `one-of-${slotCountFor(filled)}`;
 }
 
-/** The chain of the mesh that chooses a slot by the client's address, and its number of slots. */
+/** The routing mesh's session affinity chain, which picks a slot by hashing the client IP. */
 export const byClient = { chain: "by-client", slots: 420 } as const;
 
 /**
- * Services with the same number of slots share a counter. A client that calls two services of two tasks alternately would always
- * get the same task of each. So one in this many connections takes a random slot and is not counted.
+ * Services with the same slot count share a counter, so a client alternating between two 2-task services
+ * would always hit the same tasks. To break that lockstep, every Nth connection skips the counter and picks a
+ * random slot.
  */
 const shiftEvery = 17;
-/** How often a connection tries a random slot of a large size. Up to half of them are empty, so at most one in 32 goes on without a task. */
+/**
+ * Random retries for large slot counts. Up to half the slots are empty, so at most 1 in 32 connections falls
+ * through to the next chain.
+ */
 const randomTries = 4;
-/** All hosts have the same seed, so a client gets the same task through every host. */
+/** All nodes share this seed, so a client reaches the same task through any of them. */
 const clientSeed = 0x77656674;
-/** The codes for "port unreachable": RFC 792, RFC 4443 §3.1. */
+/** ICMP "port unreachable" codes (RFC 792, RFC 4443 §3.1). */
 const portUnreachable = { ip: 3, ip6: 4 } as const;
 const addressType = { ip: "ipv4_addr", ip6: "ipv6_addr" } as const;
 const slotType = { integer: 32, order: "host" } as const;
 const slotField = { numgen: "inc", modulus: 1 } as const;
 
-/** The tables that translate VIPs in a client's namespace. They translate all protocols and ports, also in forwarded packets. */
+/** DNAT tables for VIPs in a client's namespace. They cover all protocols and forwarded packets. */
 export const vipTables: Readonly<Record<Family, BalancerTable>> = {
   4: vipTable("ip", { isHosts: false }),
   6: vipTable("ip6", { isHosts: false }),
 };
 
-/** Like {@link vipTables}, for the host's own programs. They leave forwarded packets alone, so nobody else gets into a network. */
+/** Like {@link vipTables}, for host processes. Forwarded packets are skipped to keep other hosts out. */
 export const exposedTables: Readonly<Record<Family, BalancerTable>> = {
   4: vipTable("ip", { isHosts: true }),
   6: vipTable("ip6", { isHosts: true }),
 };
 
-/** The tables that lead a host's ports of the routing mesh to tasks. The client's address stays. */
+/** DNAT tables that send routing mesh ports to tasks, preserving the client IP. */
 export const meshTables: Readonly<Record<Family, BalancerTable>> = {
   4: meshTable("ip", { isBound: false }),
   6: meshTable("ip6", { isBound: false }),
 };
 
-/** Like {@link meshTables}, for ports that are open at one address. Their keys begin with this address. */
+/** Like {@link meshTables}, for ports bound to one address, which is the first field of each key. */
 export const boundTables: Readonly<Record<Family, BalancerTable>> = {
   4: meshTable("ip", { isBound: true }),
   6: meshTable("ip6", { isBound: true }),
@@ -107,13 +112,13 @@ function meshTable(family: TableFamily, { isBound }: { readonly isBound: boolean
   const key = [...(isBound ? [addressType[family]] : []), "inet_proto", "inet_service"] as const;
   const port = [...fields.map((field) => payload(field)), meta("l4proto"), payload("th dport")];
   const translate = (slot: nftables.Term) => dnat(family, map(concat(...port, slot), "slots"));
-  // A task could not answer to these IPv6 addresses. Such connections reach the proxy.
+  // Tasks can't reply to IPv6 loopback or link-local addresses, so leave those to the proxy.
   const proxied = [match(payload("ip6 daddr"), "==", "::1"), match(payload("ip6 saddr"), "==", "fe80::/10")];
   const entry = [
     ...(family === "ip6" ? proxied.map((condition) => [condition, accept]) : []),
     [match(fib("daddr", "type"), "==", "local"), verdictMap(concat(...port), "services")],
   ];
-  // A neighbour can send a packet for 127.0.0.1 to the host's MAC address. The host's own packets are translated in `output`.
+  // Skip packets for 127.0.0.0/8 crafted by another host on the LAN. Local traffic is translated in `output`.
   const fromWire =
     isBound && family === "ip" ? [[match(payload("ip daddr"), "==", "127.0.0.0/8"), accept]] : [];
   const client = jhash(payload(`${family} saddr`), byClient.slots, { seed: clientSeed });
@@ -145,8 +150,9 @@ function natHook(hook: "prerouting" | "output"): nftables.ChainHook {
 }
 
 /**
- * Returns a chain for each number of slots. A connection that finds only empty slots goes on to the chain of the next smaller size.
- * Small sizes have empty slots only for a moment: when a service shrinks, its last slots go before it gets another chain.
+ * Builds one chain per slot count. A connection that hits only empty slots falls through to the next smaller
+ * chain. For small counts this only happens briefly during scale-down, when slots are removed before the
+ * service switches chains.
  */
 function slotChains(
   family: TableFamily,

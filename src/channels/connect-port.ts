@@ -5,12 +5,12 @@ import { openTcpTo } from "../kernel/index.ts";
 
 const loopback = { ipv4: parseAddress("127.0.0.1"), ipv6: parseAddress("::1") };
 
-/** How long a server with a full queue may take to accept a connection, in ms. */
+/** How long to wait for a server whose listen backlog is full. */
 const connectMs = 10_000;
 
 /**
- * Connects to a TCP port from inside a network namespace. So it also reaches a server that listens only on the loopback, or only on one
- * other address. `name` is the container's name in messages. Throws CONNECTION_FAILED.
+ * Connects to a TCP port from inside a network namespace, so it also reaches servers bound to loopback or to
+ * one specific address. `name` identifies the container in errors. Throws CONNECTION_FAILED.
  */
 export async function connectPort(netns: string, port: number, name: string): Promise<Socket> {
   const listeners = listenersIn(netns)("tcp", [port]);
@@ -26,7 +26,7 @@ export async function connectPort(netns: string, port: number, name: string): Pr
     );
   let socket: Socket | undefined;
   try {
-    // Node must not connect the socket, because it knows only its own namespace.
+    // Pass in an fd, because Node can only create sockets in its own network namespace.
     socket = new Socket({ fd: openTcpTo(netns, { address, port }), allowHalfOpen: true }).setNoDelay();
     if ((await within(systemClock, connectMs, connected(socket))) === undefined)
       throw new Error(`it has not accepted the connection within ${connectMs / 1000} s`);
@@ -41,7 +41,7 @@ export async function connectPort(netns: string, port: number, name: string): Pr
   }
 }
 
-/** A write of no bytes waits for the connection, and fails with it. */
+/** An empty write completes when the socket connects, and fails if it can't. */
 function connected(socket: Socket): Promise<true> {
   return new Promise((resolve, reject) => {
     socket

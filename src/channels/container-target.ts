@@ -6,7 +6,6 @@ import { CommandStreams, execAttached, type Launcher, resizeTerminal } from "../
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
 
-/** The parts of a daemon that {@link containerTarget} uses. */
 export interface ContainerParts {
   readonly registry: Pick<ContainerRegistry, "find" | "require">;
   readonly manager: Pick<ContainerManager, "openSandboxes" | "killContainer">;
@@ -15,7 +14,7 @@ export interface ContainerParts {
   readonly clock: Clock;
 }
 
-/** Returns what a channel can do in a sandbox. Throws CONTAINER_NOT_RUNNING if it has no network namespace now. */
+/** Wraps a container as a channel target. Throws CONTAINER_NOT_RUNNING if it has no network namespace. */
 export function containerTarget(parts: ContainerParts, { id, name }: ContainerRecord): ChannelTarget {
   netnsOf(parts, id);
   return {
@@ -34,7 +33,7 @@ function netnsOf({ registry, manager: { openSandboxes } }: ContainerParts, id: I
   return sandbox.key;
 }
 
-/** Does in the daemon what `weft attach` and `weft run` do on the daemon's own host. */
+/** Attaches on behalf of a remote client, the way `weft attach` and `weft run` do locally. */
 async function attachCommand(
   { host, manager, clock }: ContainerParts,
   id: Id,

@@ -8,13 +8,12 @@ import { type ContainerParts, containerTarget } from "./container-target.ts";
 import { type ChannelTarget, serveChannel } from "./serve-channel.ts";
 import { type TaskParts, taskTarget } from "./task-target.ts";
 
-/** The parts of a daemon that {@link HostChannels} uses. */
 export type HostChannelsInit = ContainerParts & TaskParts & { readonly node: ClusterNode };
 
-/** Asks a node for a channel to one of its tasks. What the client does there is in no record. */
+/** RPC that opens a channel to a task on another node. The session is not recorded in the store. */
 const channelQuestion = streamQuestion("channel", z.object({ task: z.string() }));
 
-/** Opens channels for this host's clients, and serves those that managers ask for. */
+/** Opens channels for local clients, and serves those requested by managers. */
 export class HostChannels implements ChannelOperations {
   readonly #init: HostChannelsInit;
   readonly #served = new Set<Duplex>();
@@ -54,7 +53,7 @@ export class HostChannels implements ChannelOperations {
     return { peer, take };
   }
 
-  /** Closes the channels to this host's containers. That ends the programs that their clients have started. */
+  /** Closes all channels to local containers, which terminates their exec processes. */
   close(): void {
     this.#isClosed = true;
     for (const connection of this.#served) connection.destroy();
@@ -62,7 +61,7 @@ export class HostChannels implements ChannelOperations {
 
   #serverOf(target: ChannelTarget): (connection: Duplex) => void {
     return (connection) => {
-      if (this.#isClosed) connection.destroy(); // a manager can still ask while the daemon stops
+      if (this.#isClosed) connection.destroy(); // requests can still arrive during shutdown
       if (connection.destroyed) return;
       this.#served.add(connection.once("close", () => this.#served.delete(connection)));
       serveChannel(connection, target, this.#init.clock);

@@ -1,4 +1,4 @@
-// Channels: a client's way to the processes and ports of a container on any node, for `exec`, `attach` and `port-forward`.
+// Channels carry `exec`, `attach` and `port-forward` streams between a client and a container on any node.
 // Start with host-channels.ts, then serve-channel.ts.
 // May import: services, containers, cluster, api, runtime, kernel, core.
 

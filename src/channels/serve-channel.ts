@@ -26,27 +26,27 @@ import {
   WeftError,
 } from "../core/index.ts";
 
-/** The container at the end of a channel. */
+/** The container that a channel operates on. */
 export interface ChannelTarget {
-  /** Starts another program. It gets a terminal if `terminal` is given. */
+  /** Runs an additional process, with a TTY if `terminal` is given. */
   exec(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
-  /** Connects to the container's own command. */
+  /** Attaches to the container's main process. */
   attach(request: ChannelAttach): Promise<AttachedProcess>;
-  /** Connects to a TCP port of the container. Each direction can end by itself. */
+  /** Connects to a TCP port in the container. The socket supports half-close. */
   connect(port: number): Promise<Socket>;
 }
 
-/** The streams of a process, by their paths. The client opens them before it asks for the process. */
+/** A process's stdio streams, keyed by request path. The client opens them before exec or attach. */
 type ProcessStreams = Map<string, ServerHttp2Stream>;
 
-/** How often the daemon sends something on an idle channel, in ms. Only then TCP notices that the other host is gone. */
+/** Keepalive interval. Without traffic, TCP never notices that the peer is gone. */
 const pingEveryMs = 15_000;
-/** The most bytes of the messages about one process. Linux starts no program with more than 2 MiB of arguments by default. */
+/** Total size limit for a process's control messages. Linux limits arguments to 2 MiB by default. */
 const mostControlBytes = 4 * 1024 * 1024;
 
-/** Answers the requests in a channel until its connection closes; see docs/internals/channels.md. */
+/** Serves a channel's requests until its connection closes; see docs/internals/channels.md. */
 export function serveChannel(connection: Duplex, target: ChannelTarget, clock: Clock): void {
-  // Loaded here, because most daemons never serve a channel.
+  // Loaded lazily, because most daemons never serve a channel.
   const session = process.getBuiltinModule("node:http2").performServerHandshake(connection, channelOptions);
   const closed = new AbortController();
   const streams: ProcessStreams = new Map();
@@ -54,7 +54,7 @@ export function serveChannel(connection: Duplex, target: ChannelTarget, clock: C
   session.once("close", () => connection.destroy());
   connection.once("end", () => connection.destroy()).once("close", () => closed.abort());
   session.on("stream", (stream, { ":path": path = "" }) => {
-    stream.on("error", () => {}); // as above
+    stream.on("error", () => {}); // `close` follows
     answer(stream, path, target, streams).catch((error: unknown) =>
       finish(stream, statusOf(error), errorBody(error)),
     );
@@ -84,14 +84,14 @@ async function answer(
     throw new WeftError("ROUTE_NOT_FOUND", `a channel has no path ${JSON.stringify(path)}`);
   const socket = await target.connect(port);
   if (!stream.closed && !stream.destroyed) stream.respond({ ":status": 200 });
-  // A reset tells each end that the other did not end in order.
+  // Reset both sides so that neither mistakes the failure for a clean close.
   splice(stream, socket, () => {
     stream.destroy(new Error("the connection broke"));
     resetSocket(socket);
   });
 }
 
-/** Starts the process that the first message asks for, passes its streams on, and answers with its exit status. */
+/** Starts the process described by the first message, relays its stdio, and sends its exit code. */
 async function runProcess<Request>(
   control: ServerHttp2Stream,
   streams: ProcessStreams,
@@ -107,12 +107,12 @@ async function runProcess<Request>(
   try {
     const process = await start(parse(schema, (await messages.next()).value ?? ""));
     const done = Promise.all([process.exitStatus(), sendOutput(process, { stdout, stderr })]);
-    process.input.on("error", () => stdout.resume()); // the process takes no more input, and the client must not wait for that
+    process.input.on("error", () => stdout.resume()); // stdin is closed, so discard input instead of blocking the client
     copyStream(stdout, process.input);
     obey(process, messages).catch((error: unknown) => finish(control, statusOf(error), errorBody(error)));
     void Promise.race([gone, done])
       .finally(() => process.leave())
-      .catch(() => {}); // the client gets the error of `done` below, and has gone before any other
+      .catch(() => {}); // `done` is awaited below; other errors occur after the client has left
     const [StatusCode] = await done;
     finish(control, 200, { StatusCode });
   } finally {
@@ -132,19 +132,19 @@ async function sendOutput(
   }
 }
 
-/** Passes the client's signals and sizes on. Throws INVALID_REQUEST. */
+/** Forwards the client's signals and terminal resizes to the process. Throws INVALID_REQUEST. */
 async function obey(process: AttachedProcess, messages: AsyncIterable<string>): Promise<void> {
   for await (const line of messages) {
     const message = parse(ChannelControl, line);
     try {
       await ("Signal" in message ? process.kill(message.Signal) : process.resize(message.Size));
     } catch {
-      // The process has just ended, and the client gets its exit status.
+      // The process just exited. The client will receive its exit code.
     }
   }
 }
 
-/** Yields a stream's chunks, and leaves it open for the answer. Throws INVALID_REQUEST if it has too many bytes. */
+/** Reads a stream, leaving it open for the response. Throws INVALID_REQUEST above the size limit. */
 async function* limited(stream: ServerHttp2Stream): AsyncIterable<Buffer> {
   let bytes = 0;
   for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
@@ -166,14 +166,14 @@ function invalid(problem: string): WeftError {
   return new WeftError("INVALID_REQUEST", `invalid request: ${problem}`);
 }
 
-/** Answers with one JSON document, unless the request has an answer or the client has gone. */
+/** Sends a JSON response, unless one was already sent or the client has disconnected. */
 function finish(stream: ServerHttp2Stream, status: number, body: unknown): void {
   if (stream.headersSent || stream.closed || stream.destroyed) return;
   stream.respond({ ":status": status });
   stream.end(JSON.stringify(body));
 }
 
-/** Does not wait for the answers, because a client whose output goes to a pager may stand still for hours. */
+/** Doesn't wait for ping ACKs, because a client piping into a pager may stall for hours. */
 async function keepAlive(session: ServerHttp2Session, clock: Clock, signal: AbortSignal): Promise<never> {
   for (;;) {
     await clock.sleep(pingEveryMs, signal);

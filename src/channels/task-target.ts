@@ -5,24 +5,23 @@ import { type Executors, executorFor, ownTask } from "../services/index.ts";
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
 
-/** The parts of a daemon that {@link taskTarget} uses. */
 export interface TaskParts {
   readonly node: Pick<ClusterNode, "records">;
   readonly executors: Executors;
 }
 
-/** Returns what a channel can do in a task of this host. It and its methods throw TASK_NOT_RUNNING, and the executor's errors. */
+/** Wraps a local task as a channel target. Any call may throw TASK_NOT_RUNNING or an executor error. */
 export async function taskTarget({ node, executors }: TaskParts, id: string): Promise<ChannelTarget> {
   const task = ownTask(node.records, id);
   const container = task && (await executorFor(executors, task).find(id));
   const notRunning = () => new WeftError("TASK_NOT_RUNNING", `task ${task?.name ?? id} has stopped`);
   if (task === undefined || container?.pid === undefined) throw notRunning();
-  // A channel can outlive its task, and another process can get the pid.
+  // Guard against PID reuse, since a channel can outlive its task.
   let identity: ReturnType<typeof identityOf>;
   try {
     identity = identityOf(container.pid);
   } catch {
-    throw notRunning(); // the process has just ended
+    throw notRunning(); // the process just exited
   }
   const requireRunning = () => {
     const isWanted = ownTask(node.records, id)?.spec.desiredState === "running";

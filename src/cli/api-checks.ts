@@ -1,4 +1,4 @@
-// What commands need of the API besides its client. They load this file by `import()`, because it brings zod. Loading the API's own
-// index.ts would bring the native modules too.
+// API schemas and filters used by CLI commands. Load this file with `import()`, because it pulls in zod.
+// Importing the API's index.ts directly would also load the native modules.
 
 export { Finding, filterBy, identityKeys } from "../api/index.ts";

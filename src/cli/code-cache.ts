@@ -2,17 +2,20 @@ import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { Script } from "node:vm";
 
-/** What a bundle of scripts/bundle.mjs gets. In Node 20, `import()` in a script is experimental, so the bundle calls `loadIt()`. */
+/**
+ * Wrapper parameters for bundles built by scripts/bundle.mjs. Bundles call `loadIt()` because `import()` in a
+ * vm.Script is experimental in Node 20.
+ */
 const parameters = "module, require, __filename, loadIt";
 
-/** Returns the name of a bundle's code cache. V8 can use only a cache that the same V8 has written, on the same kind of processor. */
+/** Returns the path of a bundle's code cache, which is specific to the V8 version and architecture. */
 export function cacheOf(bundle: string): string {
   return `${bundle}.${process.version}-${process.arch}.cache`;
 }
 
 /**
- * Loads a CommonJS bundle by its absolute path, with the code that V8 has compiled at build time (https://v8.dev/blog/code-caching).
- * Without a cache that fits, V8 compiles the source.
+ * Loads a CommonJS bundle from an absolute path, using the V8 code cache generated at build time
+ * (https://v8.dev/blog/code-caching). Falls back to compiling the source if no cache matches.
  */
 export function loadBundle<Exports>(bundle: string): { readonly exports: Exports; readonly script: Script } {
   const cache = cacheOf(bundle);
@@ -20,7 +23,7 @@ export function loadBundle<Exports>(bundle: string): { readonly exports: Exports
     filename: bundle,
     ...(existsSync(cache) && { cachedData: readFileSync(cache) }),
   });
-  const module = { exports: {} as Exports }; // the bundle fills it
+  const module = { exports: {} as Exports }; // filled by the bundle
   script.runInThisContext()(module, createRequire(bundle), bundle, (name: string) => import(name));
   return { exports: module.exports, script };
 }

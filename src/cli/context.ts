@@ -7,7 +7,7 @@ import { ExitError, lineOf, UsageError } from "./failures.ts";
 import { type Line, linesText } from "./text/colour.ts";
 import { printable } from "./text/printable.ts";
 
-/** Which standard streams are a terminal, and the terminal's size in characters. */
+/** Which standard streams are TTYs, and the terminal size in characters. */
 export interface Terminals {
   readonly stdin: boolean;
   readonly stdout: boolean;
@@ -15,31 +15,30 @@ export interface Terminals {
   readonly size: { readonly columns: number; readonly rows: number };
 }
 
-/** The parts of the process that commands read and write. Tests replace them. */
+/** The process state and I/O that commands use, injectable for tests. */
 export interface CliEnvironment {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stdin: Readable;
   readonly stdout: Writable;
   readonly stderr: Writable;
   readonly terminals: () => Terminals;
-  /** Whether the process has a controlling terminal, whatever its streams are. Default: it has none. */
+  /** Whether the process has a controlling terminal, even if stdio is redirected. Defaults to false. */
   readonly hasTerminal?: () => boolean;
-  /** Returns the current directory. */
   readonly cwd: () => string;
   readonly isRoot: () => boolean;
-  /** Returns the current time in ms since 1970. */
+  /** Returns the current Unix time in ms. */
   readonly now: () => number;
-  /** Returns a signal that aborts after some ms. */
+  /** Returns a signal that aborts after `ms`. */
   readonly timeout: (ms: number) => AbortSignal;
-  /** {@link CliContext.isRemote}, for the code that reads paths. CliContext adds it. */
+  /** Mirrors {@link CliContext.isRemote} for path-handling code. Set by CliContext. */
   readonly isRemote?: boolean;
 }
 
-/** The environment of this process. */
+/** The real process environment. */
 export const processEnvironment: CliEnvironment = {
   env: process.env,
-  // A getter, because Node opens standard input at the first access and then makes a pipe non-blocking. A program that
-  // inherits the pipe from weft may not expect that.
+  // Lazy, because Node makes a stdin pipe non-blocking on first access, which can break child processes that
+  // inherit it.
   get stdin() {
     return process.stdin;
   },
@@ -54,7 +53,7 @@ export const processEnvironment: CliEnvironment = {
       closeSync(openSync("/dev/tty", "r"));
       return true;
     } catch {
-      return false; // ENXIO says that there is none (tty(4))
+      return false; // ENXIO: no controlling terminal (tty(4))
     }
   },
   cwd: () => process.cwd(),
@@ -63,20 +62,20 @@ export const processEnvironment: CliEnvironment = {
   now: () => Date.now(),
 };
 
-/** Gives commands their environment and a client of the daemon. */
+/** Provides commands with their environment, a daemon client and output helpers. */
 export class CliContext {
   readonly environment: CliEnvironment;
   readonly daemon: SelectedDaemon;
   #client: WeftClient | undefined;
 
   constructor(environment: CliEnvironment, daemon = new SelectedDaemon(environment), client?: WeftClient) {
-    // A spread would call the getter `stdin`, which opens standard input.
+    // Spreading would invoke the `stdin` getter and open stdin.
     this.environment = Object.create(environment, { isRemote: { get: () => this.isRemote } });
     this.daemon = daemon;
     this.#client = client;
   }
 
-  /** The path of the daemon's socket. Throws UsageError if the daemon is on another host. */
+  /** Path of the daemon's socket. Throws UsageError if the daemon is remote. */
   get socketPath(): string {
     const { address } = this.daemon;
     if (typeof address === "string") return address;
@@ -85,28 +84,28 @@ export class CliContext {
     );
   }
 
-  /** True if the daemon is on another host, which weft reaches by ssh. Its paths and processes are then not ours. */
+  /** Whether the daemon is reached over SSH, in which case its paths and PIDs are not local. */
   get isRemote(): boolean {
     return typeof this.daemon.address !== "string";
   }
 
-  /** How to reach the daemon, for a command that needs a client of its own. */
+  /** Connection options, for commands that create their own client. */
   get clientOptions(): ClientOptions {
     return this.daemon.clientOptions;
   }
 
-  /** The client of the daemon. */
+  /** The shared daemon client, created on first use. */
   get client(): WeftClient {
     this.#client ??= new WeftClient(this.clientOptions);
     return this.#client;
   }
 
-  /** True if `weft plan` runs the command, so that the daemon only plans its changes. */
+  /** Whether the command is running as a dry run under `weft plan`. */
   get isPlanning(): boolean {
     return this.#client instanceof PlanningClient;
   }
 
-  /** Returns a context whose commands send their changes to `client` and print nothing. */
+  /** Returns a dry-run context that sends requests to `client` and discards stdout. */
   forPlanning(client: PlanningClient): CliContext {
     const stdout = new Writable({ write: (_chunk, _encoding, done) => done() });
     return new CliContext(
@@ -116,23 +115,23 @@ export class CliContext {
     );
   }
 
-  /** Writes to standard output. Escapes the control characters in a text, except tabs and line ends. */
+  /** Writes to stdout. Control characters in strings are escaped, except for tabs and newlines. */
   print(text: string | Uint8Array): Promise<void> {
     return write(this.environment.stdout, typeof text === "string" ? printable(text, "\t\n") : text);
   }
 
-  /** Prints lines, in their colours on a terminal unless NO_COLOR is set (https://no-color.org). */
+  /** Prints lines, using color on a terminal unless NO_COLOR is set (https://no-color.org). */
   printLines(lines: readonly Line[]): Promise<void> {
     const { env, terminals, stdout } = this.environment;
     return write(stdout, linesText(lines, terminals().stdout && !env.NO_COLOR && env.TERM !== "dumb"));
   }
 
-  /** Prints an error on one line of standard error. Ignores errors of the write, which nobody could see. */
+  /** Prints a one-line error to stderr. Write failures are ignored, since they can't be reported. */
   printError(error: unknown): Promise<void> {
     return write(this.environment.stderr, `weft: ${printable(lineOf(error))}\n`).catch(() => {});
   }
 
-  /** Prints the id of a new object, and the daemon's warnings about it. */
+  /** Prints a new object's ID and any warnings from the daemon. */
   async printCreated({ Id, Warnings }: { readonly Id: string; readonly Warnings: readonly string[] }) {
     await this.printWarnings(Warnings);
     await this.print(`${Id}\n`);
@@ -148,12 +147,12 @@ export class CliContext {
     return ["y", "yes"].includes((await this.readLine()).toLowerCase());
   }
 
-  /** Reads a line from the terminal, by default without echo. Throws UsageError with `advice` if there is no terminal. */
+  /** Prompts for a line, without echo by default. Throws UsageError with `advice` if there is no TTY. */
   async prompt(label: string, advice: string, { isHidden = true } = {}): Promise<string> {
     const { stdin, stderr, terminals } = this.environment;
     if (!terminals().stdin) throw new UsageError(`cannot prompt without a terminal: ${advice}`);
     const { createInterface } = await import("node:readline"); // few commands need it
-    // readline turns the terminal's echo off, and writes the typed text to its output.
+    // readline disables terminal echo and echoes to `output` instead, so discard that.
     const output = new Writable({ write: (_chunk, _encoding, done) => done() });
     const lines = createInterface({ input: stdin, output, terminal: isHidden });
     stderr.write(label);
@@ -166,7 +165,7 @@ export class CliContext {
     }
   }
 
-  /** Reads one line from standard input, without spaces at its ends. Empty at the end of the input. */
+  /** Reads and trims one line from stdin. Returns an empty string at EOF. */
   async readLine(): Promise<string> {
     const { createInterface } = await import("node:readline"); // few commands need it
     const lines = createInterface({ input: this.environment.stdin });
@@ -178,7 +177,7 @@ export class CliContext {
     }
   }
 
-  /** Calls `work` for each target, also after an error. Prints the errors, and throws ExitError 1 if there was one. */
+  /** Calls `work` for each target, printing errors and continuing. Throws ExitError(1) if any failed. */
   async forEach<T>(targets: readonly T[], work: (target: T) => Promise<void>): Promise<void> {
     let failed = false;
     for (const target of targets) {
@@ -193,7 +192,7 @@ export class CliContext {
   }
 }
 
-/** Writes `text` and waits until the stream has taken it, so that output does not pile up in memory. */
+/** Writes `text` and waits for it to flush, so that output doesn't pile up in memory. */
 export function write(stream: Writable, text: string | Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     stream.write(text, (error) => (error == null ? resolve() : reject(error)));

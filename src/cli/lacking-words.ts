@@ -1,6 +1,7 @@
-// Commands and options of Docker that weft lacks. A guess such as "Did you mean kill?" for `push` would mislead.
+// Hints for unsupported Docker commands and flags, where a suggestion like "Did you mean kill?" would be
+// misleading.
 
-/** Words with spaces between them, and what their user should know. */
+/** Maps space-separated command or flag names to a hint. */
 type Advice = Readonly<Record<string, string>>;
 
 const lacksCommand = "weft lacks this command of Docker";
@@ -72,7 +73,7 @@ const taskList: Advice = { "--no-resolve": "weft always prints names" };
 const inspect: Advice = { "--pretty": "weft prints JSON: choose fields with --format" };
 const stop: Advice = { "--signal -s": "use weft kill --signal, or weft run --stop-signal" };
 
-/** The advice by the command in which the word is unknown. */
+/** Hints keyed by parent command. */
 const lacking: Readonly<Record<string, Advice>> = {
   weft: topLevel,
   "weft run": run,
@@ -140,7 +141,7 @@ const lacking: Readonly<Record<string, Advice>> = {
   "weft stack ps": taskList,
 };
 
-/** Returns what to do in place of a word of Docker that `command` lacks, such as `weft run`. Undefined for other words. */
+/** Returns the hint, if any, for a Docker flag or subcommand that `command` doesn't support. */
 export function adviceFor(command: string, word: string): string | undefined {
   const shortForm = command.replace("weft container ls", "weft ps").replace("weft container", "weft");
   return Object.entries(lacking[shortForm] ?? {}).find(([words]) => words.split(" ").includes(word))?.[1];

@@ -4,16 +4,13 @@ import { CliContext, type CliEnvironment, processEnvironment } from "./context.t
 import { defaultContext } from "./contexts/context-file.ts";
 import { localHost } from "./contexts/selected-daemon.ts";
 
-/**
- * Runs `weft cni` or `weft netavark`, the commands that container engines start. Returns the exit status. Errors are answers
- * of the engine's protocol.
- */
+/** Runs the CNI or netavark plugin and returns its exit code. Errors use the plugin protocol's format. */
 export function runPlugin(
   [name, ...args]: readonly string[],
   environment: CliEnvironment = processEnvironment,
 ): Promise<number> {
   const context = new CliContext(environment);
-  context.daemon.context = defaultContext; // the engine's containers are on this host, whatever context root has chosen
+  context.daemon.context = defaultContext; // plugins always use the local daemon, regardless of root's context
   if (environment.env.WEFT_HOST?.startsWith("ssh://")) context.daemon.host = localHost;
   return name === "cni" ? cni(context) : netavark(context, args);
 }

@@ -56,7 +56,7 @@ import { WeftCommand } from "./weft-command.ts";
 
 interface CommandEntry {
   readonly name: string;
-  /** The name that the command has in Docker. */
+  /** The equivalent Docker command name. */
   readonly alias?: string;
   readonly summary: string;
   /** Adds the command's options and its action. */
@@ -65,7 +65,7 @@ interface CommandEntry {
 
 const otherHeading = "Other:";
 
-/** All commands, by their heading in `weft --help`. */
+/** All commands, grouped by their heading in `weft --help`. */
 const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
   "Networks:": [
     { name: "network", summary: "Manage networks", configure: networkCommand },
@@ -179,7 +179,7 @@ function containerCommand(command: WeftCommand, context: CliContext): void {
   containerInspectCommand(command.command("inspect").description("Print container details as JSON"), context);
 }
 
-/** Commands that only weft itself and its completion scripts use. */
+/** Internal commands used by weft itself and its completion scripts. */
 const hiddenCommands: Readonly<Record<string, CommandEntry["configure"]>> = {
   __complete: (command, context) => completeCommand(command, context, weftProgram),
   __connect: (command, { environment }) =>
@@ -191,7 +191,7 @@ const hiddenCommands: Readonly<Record<string, CommandEntry["configure"]>> = {
   __purge: purgeCommand,
 };
 
-/** Runs a command line and prints its error. Returns the exit status. */
+/** Runs a command line, prints any error, and returns the exit code. */
 export async function runCli(
   words: readonly string[],
   environment: CliEnvironment = processEnvironment,
@@ -203,7 +203,8 @@ export async function runCli(
   } catch (error) {
     if (!(error instanceof Error) || error.message !== "") await context.printError(error);
     if (error instanceof ExitError) return error.status;
-    // The other exit statuses of `run` and `exec` belong to the command that they run, as with Docker.
+    // As in Docker, `run` and `exec` fail with 125 to 127, leaving other exit codes to the container's
+    // process.
     const [name = "", subcommand = ""] = commandsIn(withUsualCommand(words));
     if (["run", "exec"].includes(["container", "lab", "service"].includes(name) ? subcommand : name))
       return startFailureNumber(error);
@@ -213,7 +214,7 @@ export async function runCli(
   }
 }
 
-/** Parses a command line and runs its command, but calls `check` with the command first. Throws the command's errors. */
+/** Parses and runs a command line, calling `check` before the action. Propagates errors. */
 async function perform(
   words: readonly string[],
   context: CliContext,
@@ -229,7 +230,7 @@ async function perform(
     await program.parseAsync([...argv], { from: "user" });
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
-    // Commander throws after it has printed a help or the version, too.
+    // Commander also throws after printing the help or version.
     const hasPrinted = ["commander.help", "commander.helpDisplayed", "commander.version"].includes(
       error.code,
     );
@@ -237,10 +238,7 @@ async function perform(
   }
 }
 
-/**
- * Returns the command `weft` with all its subcommands. If `only` names one of them, the others lack their options and
- * arguments, so `weft` starts sooner.
- */
+/** Builds the root command. If `only` is given, other subcommands are left unconfigured for speed. */
 export function weftProgram(context: CliContext, only?: string, isAlone = false): Command {
   const print = (text: string) => {
     context.environment.stdout.write(text);
@@ -271,7 +269,7 @@ export function weftProgram(context: CliContext, only?: string, isAlone = false)
     })
     .addHelpText("after", topExamples);
   const isWanted = ({ name, alias }: CommandEntry) => only === undefined || only === name || only === alias;
-  // The others are needed only for a help, and for the advice after a wrong name.
+  // The other commands are only needed for help output and "did you mean" suggestions.
   const isKnown = only !== undefined && Object.values(commands).flat().some(isWanted);
   for (const [heading, entries] of Object.entries(commands))
     for (const entry of isKnown && isAlone ? entries.filter(isWanted) : entries) {
@@ -282,8 +280,8 @@ export function weftProgram(context: CliContext, only?: string, isAlone = false)
     }
   for (const [name, configure] of Object.entries(hiddenCommands))
     configure(program.command(name, { hidden: true }), context);
-  // Subcommands copy this setting when they are created. Set now, it applies only to `weft --help`, which lists commands
-  // without their operands.
+  // Set last, so that subcommands don't inherit it. Only `weft --help` lists commands without their
+  // arguments.
   return program.configureHelp({ showGlobalOptions: false, subcommandTerm: (command) => command.name() });
 }
 
@@ -298,7 +296,7 @@ Examples:
 
 Run \`weft COMMAND --help\` for more about a command.`;
 
-/** Docker's short forms of the subcommands of `image`. */
+/** Docker's top-level shortcuts for `image` subcommands. */
 const imageShortcuts: ReadonlyMap<string, string> = new Map([
   ["images", "ls"],
   ["rmi", "rm"],
@@ -316,7 +314,7 @@ function withUsualCommand(argv: readonly string[]): readonly string[] {
   return [...argv.slice(0, -commandWords.length), second, ...rest];
 }
 
-/** Returns the words of `argv` from the first one that is not an option of weft itself. */
+/** Returns `argv` without the leading global options. */
 function commandsIn(argv: readonly string[]): readonly string[] {
   for (let at = 0; at < argv.length; at++) {
     const word = argv[at] ?? "";

@@ -5,10 +5,7 @@ import type { CliEnvironment } from "./context.ts";
 import { UsageError } from "./failures.ts";
 import { adviceFor } from "./lacking-words.ts";
 
-/**
- * A command that also takes switches in Docker's form (`--internal=false`, `--rm=true`), and that reports a wrong command
- * line as UsageError.
- */
+/** A Commander command that accepts Docker-style booleans (`--rm=false`) and throws UsageError. */
 export class WeftCommand extends Command {
   #endsAtOperand = false;
   #hasOptionsAfterName = false;
@@ -17,7 +14,7 @@ export class WeftCommand extends Command {
     return new WeftCommand(name);
   }
 
-  /** Commander calls this method for every error in the command line. */
+  /** Commander calls this for every usage error. */
   override error(message: string): never {
     const line = message
       .replace(/^error: /, "")
@@ -34,7 +31,7 @@ export class WeftCommand extends Command {
     return super.passThroughOptions(passThrough);
   }
 
-  /** Like {@link passThroughOptions}, but the first operand is a name, which options may follow. They end at the second operand. */
+  /** Like {@link passThroughOptions}, but option parsing stops at the second operand, not the first. */
   passThroughAfterName(): this {
     this.#hasOptionsAfterName = true;
     return this.passThroughOptions();
@@ -48,7 +45,7 @@ export class WeftCommand extends Command {
     return { operands: [name, ...operands], unknown };
   }
 
-  /** Replaces `--flag=true` by `--flag`, and `--flag=false` by `--no-flag` if that option exists, or by nothing. */
+  /** Rewrites `--flag=true` to `--flag`. `--flag=false` becomes `--no-flag` if defined, or is dropped. */
   #withoutSwitchValues(argv: readonly string[]): string[] {
     const endsAtOperand = this.#endsAtOperand || this.commands.length > 0;
     const result: string[] = [];
@@ -67,7 +64,7 @@ export class WeftCommand extends Command {
 
   #switchWords(option: Option, name: string, value: string): string[] {
     if (["true", "1", "t"].includes(value.toLowerCase())) return [name];
-    // Commander refuses the word as an unknown option.
+    // Leave invalid values for Commander to reject as an unknown option.
     if (!["false", "0", "f"].includes(value.toLowerCase())) return [`${name}=${value}`];
     const negative = `--no-${option.name()}`;
     return this.options.some(({ long }) => long === negative) ? [negative] : [];
@@ -75,8 +72,8 @@ export class WeftCommand extends Command {
 }
 
 /**
- * Finds the option in a word of the command line, or the last option if the word combines short ones, such as `-it`.
- * `takesNext` is true if the next word is the option's value.
+ * Finds the option that an argument refers to, or the last one in a group such as `-it`. `takesNext` is true
+ * if the next argument is its value.
  */
 export function optionOf(
   { options }: Command,
@@ -97,14 +94,14 @@ export function optionOf(
   return { option, takesNext: false };
 }
 
-/** Returns the words that select a command: `weft network create`. */
+/** Returns a command's full name, such as `weft network create`. */
 export function commandPath(command: Command): string {
   return command.parent === null ? command.name() : `${commandPath(command.parent)} ${command.name()}`;
 }
 
 const plannable = new WeakSet<Command>();
 
-/** Allows `weft plan` to run a command. The command must send all its changes to CliContext.client. */
+/** Marks a command as supporting `weft plan`. It must make all changes through CliContext.client. */
 export function markPlannable(command: Command): Command {
   plannable.add(command);
   return command;
@@ -117,22 +114,25 @@ export function isPlannable(command: Command): boolean {
 
 /** A command-line option that sets a field of an API request. `Value` is the field's type. */
 export interface FieldOption<Value> {
-  /** The option's names and its value, as commander writes them: `-u, --user <user>`. */
+  /** Flags in Commander syntax, such as `-u, --user <user>`. */
   readonly flags: string;
   readonly help: string;
   readonly isHidden?: boolean;
-  /** Reads the option's text. `former` is the value from the option's earlier uses. A switch has no text. Without this function it sets true, or false as `--no-NAME`. */
+  /**
+   * Parses the option's argument. `former` is the value accumulated from earlier occurrences. Boolean flags
+   * have no argument and may omit this: they set true, or false for `--no-NAME`.
+   */
   parse?(text: string, former: Value | undefined, environment: CliEnvironment): Value;
 }
 
-/** A table with one or more options for each field of `Fields`. The compiler reports a field that has no option. */
+/** Maps every field of `Fields` to one or more options. A missing field is a compile error. */
 export type OptionsFor<Fields> = {
   readonly [Name in keyof Fields]-?:
     | FieldOption<NonNullable<Fields[Name]>>
     | readonly FieldOption<NonNullable<Fields[Name]>>[];
 };
 
-/** The values of the options in a table. A field is missing if the user did not give its option. */
+/** The parsed values of an option table. Options that weren't passed are omitted. */
 export type FieldsOf<Options> = {
   readonly [Name in keyof Options]?: Options[Name] extends
     | FieldOption<infer Value>
@@ -141,25 +141,25 @@ export type FieldsOf<Options> = {
     : never;
 };
 
-/** Any table of options. The keys are names of fields. */
+/** An untyped option table, keyed by field name. */
 export type OptionTable = Readonly<Record<string, FieldOption<unknown> | readonly FieldOption<unknown>[]>>;
 
-/** An option without a value. */
+/** A boolean option. */
 export function flag(flags: string, help: string): FieldOption<boolean> {
   return { flags, help };
 }
 
-/** An option with a text as its value. */
+/** A string option. */
 export function text(flags: string, help: string): FieldOption<string> {
   return { flags, help, parse: (value) => value };
 }
 
-/** An option that may be repeated. */
+/** A repeatable string option. */
 export function list(flags: string, help: string): FieldOption<string[]> {
   return { flags, help, parse: collect };
 }
 
-/** An option that may be repeated. `read` reads each of its texts. */
+/** A repeatable option whose values are parsed by `read`. */
 export function listOf<Item>(
   flags: string,
   help: string,
@@ -172,22 +172,22 @@ export function listOf<Item>(
   };
 }
 
-/** An option `KEY=VALUE` that may be repeated. */
+/** A repeatable `KEY=VALUE` option. */
 export function words(flags: string, help: string): FieldOption<Record<string, string>> {
   return { flags, help, parse: collectWords };
 }
 
-/** Another name for an option. The help does not list it. */
+/** Hides an option from the help output. */
 export function hidden<Value>(option: FieldOption<Value>): FieldOption<Value> {
   return { ...option, isHidden: true };
 }
 
-/** Returns an option under the name that it has in Docker, such as `--env-add`. The help does not list it. */
+/** Creates a hidden Docker-compatible alias for an option, such as `--env-add`. */
 export function renamed<Value>(name: string, option: FieldOption<Value>): FieldOption<Value> {
   return hidden({ ...option, flags: option.flags.replace(/^.*--[\w-]+/, name) });
 }
 
-/** Adds the options of a table to `command`, under `heading` in its help. */
+/** Adds an option table to `command`, listed under `heading` in the help. */
 export function addFieldOptions(
   command: Command,
   environment: CliEnvironment,
@@ -199,7 +199,7 @@ export function addFieldOptions(
       const option = new Option(flags, help).hideHelp(isHidden).helpGroup(heading);
       if (parse !== undefined) {
         option.argParser((value, former) => parse(value, former, environment));
-        option.negate = false; // commander would give the field of `--no-NAME` the default true
+        option.negate = false; // or Commander would default a `--no-NAME` field to true
       }
       // Commander stores the value under this name. Options for the same field share one value.
       option.attributeName = () => field;
@@ -209,28 +209,28 @@ export function addFieldOptions(
   return command;
 }
 
-/** Returns the fields that the user gave by the options of a table. `given` may hold values of other options too. */
+/** Picks the values in `given` that belong to an option table. */
 export function givenFields<Options extends object>(
   options: Options,
   given: FieldsOf<Options>,
 ): FieldsOf<Options> {
-  // Only keys are left out, so the remaining entries keep their types.
+  // Safe cast: filtering keys doesn't change the types of the remaining entries.
   return Object.fromEntries(Object.entries(given).filter(([name]) => name in options)) as FieldsOf<Options>;
 }
 
-/** Returns the long name of an option: `--user`. */
+/** Returns an option's long name, such as `--user`. */
 export function longName({ flags }: FieldOption<unknown>): string {
   return /--[\w-]+/.exec(flags)?.[0] ?? flags;
 }
 
-// Commander calls these functions with an option's text and with the value from the option's earlier uses.
+// Option parsers. Commander passes each the argument and the value accumulated so far.
 
-/** Collects the values of an option that may be repeated. */
+/** Collects the values of a repeatable option. */
 export function collect(text: string, former: readonly string[] = []): string[] {
   return [...former, text];
 }
 
-/** Collects `KEY=VALUE`. `KEY` alone has an empty value. */
+/** Collects `KEY=VALUE` pairs. A bare `KEY` gets an empty value. */
 export function collectWords(text: string, former?: Readonly<Record<string, string>>) {
   const [key, value = ""] = splitAtEquals(text);
   if (key === "") throw new InvalidArgumentError("It should be KEY=VALUE.");
@@ -243,7 +243,7 @@ export function collectPairs(text: string, former?: Readonly<Record<string, stri
   return collectWords(text, former);
 }
 
-/** Collects the `KEY=VALUE` of a list's filters. A key may have several values. */
+/** Collects `--filter KEY=VALUE` options. A key may be repeated. */
 export function collectFilters(text: string, former: Filters = {}): Filters {
   const [key, value] = splitAtEquals(text);
   if (key === "" || value === undefined) {
@@ -259,8 +259,8 @@ export function splitAtEquals(text: string): readonly [string, string | undefine
 }
 
 /**
- * Splits a value such as `name=web,"driver-opt=K=a,b"` at its commas. As with Docker, it is a line of CSV (RFC 4180):
- * double quotes around a field protect its commas, and `""` stands for a quote in it.
+ * Splits a value such as `name=web,"driver-opt=K=a,b"` as a CSV record (RFC 4180), like Docker. Quoted fields
+ * may contain commas, and `""` escapes a quote.
  */
 export function csvFields(text: string): string[] {
   const line = `,${text}`;
@@ -272,33 +272,33 @@ export function csvFields(text: string): string[] {
   return fields.map(([, quoted, plain = ""]) => quoted?.replaceAll('""', '"') ?? plain);
 }
 
-/** Reads a whole number that is not negative. */
+/** Parses a non-negative integer. */
 export function count(text: string): number {
   const number = Number(text);
   if (/^\d+$/.test(text) && Number.isSafeInteger(number)) return number;
   throw new InvalidArgumentError("It should be a whole number, 0 or more.");
 }
 
-/** Reads a whole number. */
+/** Parses a signed integer. */
 export function integer(text: string): number {
   const number = Number(text);
   if (/^[+-]?\d+$/.test(text) && Number.isSafeInteger(number)) return number;
   throw new InvalidArgumentError("It should be a whole number.");
 }
 
-/** Reads a size such as `64k` or `10m`. Returns bytes. */
+/** Parses a size such as `64k` or `10m` into bytes. */
 export function byteSize(text: string): number {
   const bytes = parseByteSize(text);
   if (bytes !== undefined) return bytes;
   throw new InvalidArgumentError("It should be a size, such as 512m or 2g.");
 }
 
-/** An option with a duration as its value. The field has seconds. */
+/** A duration option, parsed into seconds. */
 export function time(flags: string, help: string): FieldOption<number> {
   return { flags, help, parse: seconds };
 }
 
-/** Reads a duration such as `10s`. Returns seconds. */
+/** Parses a duration such as `10s` into seconds. */
 export function seconds(value: string): number {
   const ms = parseDuration(value);
   if (ms === undefined) throw new InvalidArgumentError("It should be a duration, such as 10s.");

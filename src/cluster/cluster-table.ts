@@ -3,34 +3,34 @@ import { type Id, WeftError } from "../core/index.ts";
 import { type StoreValue, Table, type Transaction } from "../store/index.ts";
 
 /**
- * Who gets the records of a table besides the managers. With `one node`, each key begins with that node's id and a slash. With
- * `subscribers`, each key begins with the id of a topic, such as a network. A node gets a topic while one of its own records names it.
+ * Which nodes a table is replicated to, besides the managers. For `one node`, keys start with the node's ID
+ * and a slash. For `subscribers`, keys start with a topic ID, such as a network's, and a node is subscribed
+ * as long as one of its own records references the topic.
  */
 export type Audience = "all nodes" | "one node" | "subscribers" | "managers";
 
-/** The description of a {@link ClusterTable}. */
 export interface ClusterTableInit<R, Index extends string> {
-  /** Unique among the tables of all features. */
+  /** Must be unique across all features. */
   readonly name: string;
   readonly schema: z.ZodType<R>;
   readonly audience: Audience;
-  /** Set if each key begins with a node's id, and the node's removal deletes these records. */
+  /** Delete a node's records when the node is removed. Keys must start with the node ID. */
   readonly endsWithNode?: true;
-  /** Set if the records are of no use after a node's restart, and change nothing on its host. A node keeps them only in memory. */
+  /** Nodes keep these records only in memory. For data that doesn't affect the host or outlive a restart. */
   readonly isFleeting?: true;
-  /** For the audience `one node`: returns the topic that the node gets together with this record. */
+  /** For `one node` tables, returns the topic that a record subscribes its node to. */
   readonly topicOf?: (record: R) => Id;
-  /** Only managers can use them. */
+  /** Secondary indexes, available only on managers. */
   readonly indexes?: Readonly<Record<Index, (record: R) => string>>;
 }
 
-/** A table of the cluster. Only managers write it. Nodes get copies, which NodeRecords keeps. */
+/** A replicated table. Only managers write to it, and nodes hold read-only copies in NodeRecords. */
 export class ClusterTable<R, Index extends string = never> extends Table<R, Index> {
   readonly audience: Audience;
   readonly endsWithNode: boolean;
   readonly isFleeting: boolean;
   readonly #topicOf: ((record: R) => Id) | undefined;
-  /** A node reads its copies many times between two changes, and a change keeps most of them. */
+  /** Cache of parsed records. Reads far outnumber updates, and an update leaves most copies unchanged. */
   readonly #readCopies = new WeakMap<object, ReadonlyMap<string, R>>();
 
   constructor({
@@ -49,12 +49,12 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
     this.#topicOf = topicOf;
   }
 
-  /** Returns the topic that a stored value names. Throws STORE. */
+  /** Returns the topic that a stored value references. Throws STORE. */
   topicOf(key: string, value: StoreValue): Id | undefined {
     return this.#topicOf?.(this.read(key, value));
   }
 
-  /** Also throws INTERNAL for a key with which the record would reach no node. */
+  /** Throws INTERNAL if a `one node` key has no node ID prefix, since no node would receive it. */
   override put(transaction: Transaction, key: string, record: R): void {
     if (this.audience === "one node" && !key.includes("/"))
       throw new WeftError(
@@ -64,7 +64,7 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
     super.put(transaction, key, record);
   }
 
-  /** Returns a node's copies as records. `copies` must never change. Throws STORE. */
+  /** Parses a node's replicated records. Cached, so `copies` must be immutable. Throws STORE. */
   readCopies(copies: ReadonlyMap<string, unknown>): ReadonlyMap<string, R> {
     const records =
       this.#readCopies.get(copies) ??
@@ -74,7 +74,7 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
   }
 }
 
-/** A table whose records the reader does not know. */
+/** A cluster table with its record type erased. */
 export type AnyTable = Pick<
   ClusterTable<unknown>,
   | "folder"

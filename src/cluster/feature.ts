@@ -1,5 +1,5 @@
-// The cluster knows nodes, identity and networks. Everything else is a feature that hands in its parts. CONTRIBUTING.md has
-// a small example.
+// The cluster core handles nodes, identity and networks. Everything else plugs in as a `ClusterFeature`. See
+// CONTRIBUTING.md for an example.
 
 import type { Controller, RemoteRecord } from "../cnm/index.ts";
 import type { Clock, Id, Job, KeyedLock, Pace, Random, Unsubscribe } from "../core/index.ts";
@@ -11,61 +11,64 @@ import type { ManagerCaller, ManagerRoute } from "./manager-route.ts";
 import type { NodeRecords } from "./node/node-records.ts";
 import type { Goodbye } from "./protocol.ts";
 
-/** What a feature gets of a manager. */
+/** Dependencies available to a feature on a manager. */
 export interface ManagerParts {
-  /** All records of the cluster. Reads may lack the latest commits of other managers; a transaction sees all of them. */
+  /** The cluster store. Plain reads may be stale, while transactions see all commits. */
   readonly store: Store;
   readonly clock: Clock;
   readonly random: Random;
-  /** For withFreeAddresses(), by which a feature takes addresses. */
+  /** Used by `withFreeAddresses` to allocate addresses. */
   readonly addressReports: AddressReports;
-  /** For withFreeAddresses() too. A node has one order at a time at each plugin, so that it cannot crowd the others out. */
+  /** Limits each node to one pending request per IPAM plugin, so that it can't starve other nodes. */
   readonly pluginOrders: KeyedLock;
 }
 
-/** A request of a node whose certificate the manager has checked. */
+/** Context for a request from a node whose certificate has been verified. */
 export interface NodeRequest {
   readonly manager: ManagerParts;
-  /** Who asks. */
+  /** The calling node. */
   readonly node: Id;
-  /** Throws QUOTA_EXCEEDED if the node does this too often. Call it before the transaction of a request that makes all nodes work, or that stores much. */
+  /**
+   * Per-node rate limit that throws QUOTA_EXCEEDED. Call it before any transaction that fans out to all nodes
+   * or stores a lot of data.
+   */
   limitBroadcasts(what: string): void;
 }
 
-/** A route that every node may ask. The manager works on one request of each node at a time. */
+/** A manager route that any node may call. Each node's requests are handled one at a time. */
 export type NodeRoute<Body = unknown, Answer = unknown> = Omit<
   ManagerRoute<NodeRequest, Body, Answer>,
   "admit"
 >;
 
-/** Returns its argument. The compiler checks `run` against the schemas. */
+/** Identity function that type-checks `run` against the route's schemas. */
 export function nodeRoute<Body = undefined, Answer = void>(
   route: NodeRoute<Body, Answer>,
 ): NodeRoute<Body, Answer> {
   return route;
 }
 
-/** Work of the manager that leads. Two managers may lead for a moment, so each decision has to be a transaction. */
+/** A job that runs on the leader. Leaders can briefly overlap, so decisions must be transactional. */
 export interface LeaderJob extends Pace {
-  /** What `weft doctor` and the log call the job while it fails. */
+  /** Identifies a failing job in logs and `weft doctor`. */
   readonly name: string;
-  /** A change of one of these tables ends the pause. */
+  /** A change to any of these tables wakes the job early. */
   readonly watches?: readonly AnyTable[];
   run(job: Pick<Job, "runAgainIn">): Promise<unknown>;
 }
 
-/** What a feature gets of a node. */
+/** Dependencies available to a feature on every node. */
 export interface NodeParts {
   readonly records: NodeRecords;
   readonly managers: ManagerCaller;
   readonly controller: Controller;
-  /** Returns why this host lacks a network of the cluster. Undefined if it has the network. */
+  /** Returns the error that kept a cluster network from being set up on this host, if any. */
   readonly failureOfNetwork: (network: Id) => unknown;
 }
 
-/** Work of each node. It runs after each change of the node's records, when the host has its networks, and every few seconds. */
+/** A per-node job. Runs every few seconds, and after each record change once networks are set up. */
 export interface NodeJob {
-  /** What `weft doctor` and the log call the job while it fails. */
+  /** Identifies a failing job in logs and `weft doctor`. */
   readonly name: string;
   run(): Promise<unknown>;
 }
@@ -76,33 +79,33 @@ export interface Claims {
   readonly node: NodeRecord;
   readonly network: Id;
   readonly endpoints: readonly RemoteRecord[];
-  /** The node's endpoints that have counted so far. */
+  /** The node's previously accepted endpoints. */
   readonly previous: readonly RemoteRecord[];
-  /** Reports a claim that the managers' records contradict. */
+  /** Reports an endpoint that contradicts the managers' records. */
   readonly refuse: (endpoint: RemoteRecord, why: string) => void;
 }
 
-/** The parts of a feature. Most features need only the first five. */
+/** Hooks through which a feature extends the cluster. Most features need only the first five. */
 export interface ClusterFeature {
   readonly tables: readonly AnyTable[];
   readonly routes?: readonly NodeRoute[];
-  /** Called when a manager becomes the leader. When it no longer leads, the jobs end, and `signal` fires. */
+  /** Called on becoming the leader. When leadership is lost, the jobs stop and `signal` fires. */
   leaderJobs?(manager: ManagerParts, signal: AbortSignal): readonly LeaderJob[];
-  /** Called when a manager has opened the records. Returns what to call when it closes them. */
+  /** Called when a manager opens the store. Returns a cleanup function to run when it closes. */
   watchRecords?(manager: ManagerParts): Unsubscribe | undefined;
-  /** Called when a host begins to take part in its cluster. */
+  /** Called when the host starts running as a cluster node. */
   nodeJobs?(node: NodeParts): readonly NodeJob[];
 
-  /** Throws NETWORK_HAS_ENDPOINTS while the feature needs a network. */
+  /** Throws NETWORK_HAS_ENDPOINTS if the feature is still using the network. */
   refuseNetworkRemoval?(reader: StoreReader, network: ClusterNetwork): void;
-  /** Returns how many addresses of a network a worker needs for the feature, on top of its usual share. */
+  /** Returns how many addresses a worker needs on a network for this feature, beyond its base quota. */
   addressesNeeded?(reader: StoreReader, node: Id, network: ClusterNetwork): number;
-  /** Whether a node may have the addresses that the feature has fixed for `owner`; see fixAddresses(). */
+  /** Whether a node may use the static addresses reserved for `owner`; see `fixAddresses`. */
   mayUseFixed?(reader: StoreReader, node: Id, owner: Id): boolean;
-  /** Returns what counts of another node's endpoints, as far as the feature's records can tell. */
+  /** Validates a remote node's endpoints against the feature's records and returns those accepted. */
   checkClaims?(claims: Claims): readonly RemoteRecord[];
-  /** Called on the leader after its own goodbye, because there may be no other manager to act on it. */
+  /** Called on the leader after its own shutdown notice, since no other manager may be left to act. */
   handOver?(manager: ManagerParts, reason: Goodbye["Reason"]): Promise<void>;
-  /** Removes the feature from a host that leaves its cluster. The host still has its networks. */
+  /** Cleans up when the host leaves the cluster. Runs before its networks are removed. */
   leave?(controller: Controller): Promise<void>;
 }

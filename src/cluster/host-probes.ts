@@ -3,19 +3,19 @@ import { type Clock, systemClock, systemRandom } from "../core/index.ts";
 import type { SocketAddress } from "../gossip/index.ts";
 import { answersEcho } from "../kernel/index.ts";
 
-/** What a host does with a new TCP connection. `refused`: its kernel answers, but no daemon listens. */
+/** Result of a TCP probe. `refused` means that the host is up but its daemon isn't listening. */
 export type ProbeResult = "accepted" | "refused" | "silent";
 
-/** When a host has last been sent a probe, answered one and accepted one, in ms of the monotonic clock. */
+/** When a probe was last sent to, answered by and accepted by a host, in monotonic ms. */
 export interface HostSigns {
   readonly sent: number;
   readonly answered: number;
   readonly accepted: number;
-  /** Since when it has refused every probe. Infinity if it does not refuse now. */
+  /** Start of the current run of refused connections, or Infinity if the last probe wasn't refused. */
   readonly refusedSince: number;
 }
 
-/** The time between two probes of a host, and how long each waits for the answer, in ms. */
+/** Per-host probe interval and timeout. */
 export const probeEveryMs = 500;
 const probeTimeoutMs = 2000;
 
@@ -24,8 +24,8 @@ const notYet = Number.POSITIVE_INFINITY;
 const noSigns: HostSigns = { sent: never, answered: never, accepted: never, refusedSince: notYet };
 
 /**
- * Asks the kernels of silent nodes whether they answer. A probe is a TCP connection to the port of the gossip. Firewalls between
- * the nodes have to let it pass anyway, which is not true of ICMP.
+ * Checks whether the hosts of unresponsive nodes are still up. A probe is a TCP connection to the gossip
+ * port, which, unlike ICMP, firewalls between nodes must already allow.
  */
 export class HostProbes {
   readonly #clock: Pick<Clock, "monotonic">;
@@ -37,18 +37,18 @@ export class HostProbes {
     this.#send = send;
   }
 
-  /** Returns what the probes of a name have found. */
+  /** Returns a host's probe results so far. */
   signsOf(name: string): HostSigns {
     return this.#hosts.get(name) ?? noSigns;
   }
 
-  /** Notes that a host's daemon runs, so that its earlier refusals count no more. */
+  /** Clears a host's refused state once its daemon is known to be running. */
   forgetRefusals(name: string): void {
     const host = this.#hosts.get(name);
     if (host !== undefined) host.refusedSince = notYet;
   }
 
-  /** Sends a probe, unless the target has just got one. Does not wait: returns what earlier probes of this name have found. */
+  /** Starts a background probe unless one was sent recently, and returns the results so far. */
   probe(name: string, to: SocketAddress): HostSigns {
     const host = this.#hosts.get(name) ?? { ...noSigns };
     this.#hosts.set(name, host);
@@ -66,14 +66,15 @@ export class HostProbes {
 }
 
 /**
- * Opens a TCP connection and closes it without a byte. If nothing answers, an ICMP echo decides: the kernel ignores new connections
- * while a stalled daemon's queue of them is full, and any machine can fill it. Never rejects.
+ * Probes a host by opening and closing a TCP connection. Falls back to ICMP echo if there is no reply,
+ * because the kernel drops SYNs when a stalled daemon's backlog is full, and anyone can fill it. Never
+ * rejects.
  */
 export async function probeHost(to: SocketAddress): Promise<ProbeResult> {
   const result = await probePort(to);
   if (result !== "silent") return result;
   const echo = answersEcho(to.address, { clock: systemClock, random: systemRandom });
-  const isThere = await echo.catch(() => false); // a host to which no route leads does not answer
+  const isThere = await echo.catch(() => false); // treat an unroutable host as silent
   return isThere ? "accepted" : "silent";
 }
 

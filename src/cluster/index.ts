@@ -1,4 +1,4 @@
-// Clusters: managers decide about nodes, overlay networks and addresses, and nodes follow them.
+// Clustering: managers own the state of nodes, overlay networks and addresses; nodes apply it.
 // Start with node/cluster-node.ts, then manager/manager.ts. feature.ts says how to add to it.
 // May import: api, runtime, cnm, drivers, policy, balancer, ipam, facts, reconciler, kernel, gossip, store, core.
 

@@ -1,15 +1,18 @@
-// After a cut, a node names its records by their digests, and gets only the others. So any manager can go on where another has ended,
-// also after a restart or a restore.
+// On reconnect, a node sends the digests of its cached records and receives only the difference. Any manager
+// can therefore resume another's stream, even after a restart or restore.
 
 import { createHash } from "node:crypto";
 import { canonicalJson } from "../core/index.ts";
 import type { StoreEntry } from "../store/index.ts";
 import { digestLength, type RecordChanges } from "./protocol.ts";
 
-/** A manager needs the digest of the same record for thousands of nodes. */
+/** Cached because a manager needs the same record's digest for thousands of nodes. */
 const digests = new WeakMap<object, { readonly key: string; readonly digest: string }>();
 
-/** Returns 96 bits of SHA-256 of a record, in base64. With fewer, a worker could find two versions of its record with the same digest. */
+/**
+ * Returns a record's SHA-256, truncated to 96 bits, in base64. With fewer bits, a worker could find a
+ * collision between two versions of its record.
+ */
 export function digestOf({ key, value }: StoreEntry): string {
   const isObject = typeof value === "object" && value !== null;
   const known = isObject ? digests.get(value) : undefined;
@@ -22,7 +25,10 @@ export function digestOf({ key, value }: StoreEntry): string {
   return digest;
 }
 
-/** Returns the first message of a stream, for a node that should have the records `all`. `known` is as in RecordsRequest. */
+/**
+ * Builds a stream's first message: the diff between `all` and the node's `known` digests (see
+ * RecordsRequest).
+ */
 export function firstMessage(all: readonly StoreEntry[], known: string): RecordChanges {
   const unconfirmed = new Map<string, number>();
   for (let at = 0; at < known.length / digestLength; at++)
@@ -35,7 +41,7 @@ export function firstMessage(all: readonly StoreEntry[], known: string): RecordC
   };
 }
 
-/** Returns a stream's message with the records that the manager has left out, because the node has named them as `known`. */
+/** Completes a snapshot message with the `known` records, which the manager omitted. */
 export function withKnown(message: RecordChanges, known: readonly StoreEntry[]): RecordChanges {
   if (!message.Complete) return message;
   const gone = new Set(message.Gone);

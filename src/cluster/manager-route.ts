@@ -1,20 +1,20 @@
 import type { z } from "zod";
 import type { RequestHead } from "../api/index.ts";
 
-/** A request that managers answer to nodes. The managers' server and the nodes' client both follow from it. */
+/** Defines a node-to-manager RPC. Both the server and the client are derived from it. */
 export interface ManagerRoute<Session, Body = unknown, Answer = unknown> {
   readonly method: "GET" | "POST" | "DELETE";
   /** The path, with at most one `{reference}`. */
   readonly path: string;
-  /** It needs limits, because the node may be hostile. */
+  /** Request schema. It must set size limits, because nodes are untrusted. */
   readonly body?: z.ZodType<Body>;
-  /** The size of the largest body, if it is not the server's usual limit. */
+  /** Overrides the server's default maximum body size. */
   readonly bodyBytes?: number;
-  /** Absent if the request only has to succeed. */
+  /** Response schema. Omitted if the RPC returns nothing. */
   readonly answer?: z.ZodType<Answer>;
-  /** Set for requests that come every second. They share a kept connection, and must do no harm if they arrive twice. */
+  /** Marks RPCs sent every second. They share a keep-alive connection and must be idempotent. */
   readonly isFrequent?: true;
-  /** Throws unless the other end may ask. It runs before the body is read. Default: any node of the cluster may ask. */
+  /** Authorizes the caller before the body is read, or throws. By default any node is allowed. */
   admit?(session: Session, head: RequestHead): Promise<void>;
   run(session: Session, body: Body, reference: string): Promise<Answer> | Answer;
 }

@@ -26,7 +26,7 @@ import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from
 import type { RootPaths } from "./records/root-folder.ts";
 import type { Tables } from "./records/tables.ts";
 
-/** Everything that the operations on networks, endpoints and sandboxes need. */
+/** State and dependencies shared by all network, endpoint and sandbox operations. */
 export interface CnmContext {
   readonly store: LazyStore;
   readonly tables: Tables;
@@ -34,15 +34,15 @@ export interface CnmContext {
   readonly drivers: Map<string, Driver>;
   readonly ipamDrivers: Map<string, IpamDriver>;
   readonly plugins: PluginDrivers | undefined;
-  /** Undefined if this host cannot be in a cluster. */
+  /** Undefined if this host has no cluster support. */
   readonly cluster: Pick<OverlayFacts, "hearOf" | "leaveNetwork" | "whyAbsent" | "wireguard"> | undefined;
-  /** Returns how many addresses of a pool are in use, or undefined if the IPAM driver does not report it. */
+  /** Returns a pool's address usage, or undefined if the IPAM driver does not report it. */
   readonly poolUsage: (ipamDriver: string, poolId: PoolId) => PoolStatus | undefined;
   readonly facts: HostFacts;
   readonly paths: RootPaths;
   readonly clock: Clock;
   readonly random: Random;
-  /** Replaces owners in {@link ControllerEvent} by their names. */
+  /** Emits a {@link ControllerEvent}, translating its owner ID to a display name. */
   readonly events: Pick<Events<ControllerEvent>, "emit">;
   readonly locks: KeyedLock;
   readonly operations: Operations;
@@ -52,66 +52,66 @@ export interface CnmContext {
   engineFolders: EngineFolders;
   readonly defaultNetworkOptions: Readonly<Record<string, DriverOptions>>;
   readonly hostGatewayAddresses: readonly IpAddress[];
-  /** Returns the machines that the host has to reach, and that its facts do not name: configured name servers, and other nodes. */
+  /** Addresses that must stay reachable but aren't in the host facts: DNS servers and peer nodes. */
   readonly otherMachines: () => readonly IpAddress[];
   readonly hostPorts: HostPorts;
   readonly lostPorts: LostPorts;
   readonly staleFlows: StaleFlows;
-  /** The changes of services' backends that the sandboxes still have to follow. An item counts the tasks that have come or gone. */
+  /** Backend changes not yet applied to sandboxes. Each item is a count of tasks added or removed. */
   readonly backendChanges: KeyedBatches<number>;
   readonly policyState: PolicyState;
-  /** The addresses that wait for their endpoints, by network and address; see reserve-address.ts. */
+  /** Addresses reserved for future endpoints, keyed by network and address. See reserve-address.ts. */
   readonly reservations: Map<string, AddressRecord>;
 }
 
-/** Firewalls of other programs, as they were last detected. */
+/** The last detected state of third-party firewalls. */
 export interface OtherFirewalls {
   /** Base chains that filter forwarded packets. */
   chains: readonly ForeignChain[];
-  /** The host's own bridges to its network. Empty while no chain needs weft's accept rule. */
+  /** Bridges that connect the host to its LAN. Empty unless a chain needs weft's accept rule. */
   uplinkBridges: readonly string[];
-  /** The sysctls of br_netfilter that weft may turn off, because no other firewall needs them. */
+  /** br_netfilter sysctls that weft may disable because no other firewall needs them. */
   idleBridgeNetfilter: readonly string[];
-  /** Owners that currently want a rule or sysctl because of another firewall. */
+  /** Owners that currently need a rule or sysctl because of another firewall. */
   readonly owners: Set<OwnerId>;
-  /** Owners whose last change failed. The failure was reported once and is not reported again. */
+  /** Owners whose last change failed, tracked so that each failure is reported only once. */
   readonly refused: Set<OwnerId>;
 }
 
 /**
- * Published ports whose sockets weft could not open again after a restart, by sandbox or service and by host port. A port that
- * another program has taken keeps its rules, and weft takes it back when it is free.
+ * Published ports that could not be rebound after a restart, keyed by sandbox or service ID and then by host
+ * port. If another process holds a port, its rules stay in place and weft rebinds it once it is free.
  */
 export type LostPorts = Map<Id, ReadonlyMap<string, TakenPort>>;
 
-/** An event that no caller is waiting for. `what` names the object or owner that it is about. */
+/** A background event. `what` identifies the affected object or owner. */
 export type ControllerEvent =
-  /** A deleted object could not be removed from the kernel. The next repair or start tries again. */
+  /** A deleted object could not be removed from the kernel. Retried on the next repair or startup. */
   | { readonly event: "removal-failed"; readonly what: string; readonly error: unknown }
   /**
-   * A part of the host could not be restored when the controller was opened, or the DNS server of a sandbox could not
-   * be restored after "resolver-crashed". `what` names the part.
+   * Some host state could not be restored at startup, or a sandbox's DNS server could not be restored after
+   * "resolver-crashed". `what` says which.
    */
   | { readonly event: "restore-failed"; readonly what: string; readonly error: unknown }
-  /** A background write to the store failed. It is retried with the next write, unless the write itself is faulty. */
+  /** A background store write failed. It is retried with the next write, unless it is invalid. */
   | { readonly event: "write-failed"; readonly what: string; readonly error: unknown }
-  /** Another program has the host's port of a sandbox or a service. `drift()` lists it. */
+  /** Another process holds a sandbox's or service's host port. Also reported by `drift()`. */
   | { readonly event: "port-lost"; readonly what: string; readonly error: unknown }
   /**
-   * Another program changed weft's objects on the host, and weft repaired them. `what` names the sandbox or
-   * network and the other program's change, such as `web on front: link deleted`. `by` is the program that changed nftables rules,
-   * if it is known.
+   * weft repaired objects that another process had modified. `what` lists each affected sandbox or network
+   * with the change, such as `web on front: link deleted`. `by` is the process that modified nftables rules,
+   * if known.
    */
   | { readonly event: "repaired"; readonly by: string | undefined; readonly what: readonly string[] }
-  /** Another program changed an object of weft on the host, and weft could not repair it. */
+  /** Another process modified one of weft's objects, and the repair failed. */
   | { readonly event: "repair-failed"; readonly what: string; readonly error: unknown }
   /** A change on the host could not be applied to all networks or sandboxes. */
   | { readonly event: "follow-failed"; readonly what: string; readonly error: unknown }
-  /** An address could not be announced, or old conntrack entries could not be deleted. */
+  /** Announcing an address or flushing stale conntrack entries failed. */
   | { readonly event: "effect-failed"; readonly what: string; readonly error: unknown }
   /**
-   * Other machines on a network's link already use addresses that weft had chosen for an endpoint (`held`). The
-   * endpoint got other addresses (`taken`).
+   * The addresses chosen for an endpoint (`held`) are in use by other machines on the link, so it was
+   * assigned different ones (`taken`).
    */
   | {
       readonly event: "address-conflict";
@@ -120,13 +120,13 @@ export type ControllerEvent =
       readonly taken: readonly InterfaceAddress[];
     }
   /**
-   * IPsec states with which this host sends are gone. They cannot be created again with the same key, so the cluster's node
-   * has to choose a new epoch; see {@link OverlayNode}.
+   * This host's outbound IPsec states are gone. They cannot be recreated with the same key, so the node must
+   * start a new epoch. See {@link OverlayNode}.
    */
   | { readonly event: "states-lost" }
-  /** The thread of the DNS servers has ended unexpectedly or could not be started. weft starts a new one. */
+  /** The DNS thread crashed or failed to start. It is restarted automatically. */
   | { readonly event: "resolver-crashed"; readonly error: unknown }
-  /** The thread of the port proxies has ended unexpectedly or could not be started. weft starts a new one. */
+  /** The port proxy thread crashed or failed to start. It is restarted automatically. */
   | { readonly event: "proxies-crashed"; readonly error: unknown };
 
 /** A connected endpoint with its network. */
@@ -135,47 +135,47 @@ export interface EndpointAttachment {
   readonly network: NetworkRecord;
 }
 
-/** The owner of the kernel objects that a network needs. */
+/** Owner ID for a network's kernel objects. */
 export function networkOwner(id: Id): OwnerId {
   return `network:${id}`;
 }
 
-/** The owner of the objects that an endpoint needs while it is in a sandbox. */
+/** Owner ID for the objects an endpoint needs while joined to a sandbox. */
 export function endpointOwner(id: Id): OwnerId {
   return `endpoint:${id}`;
 }
 
-/** The owner of the objects that a sandbox needs whatever networks it is on. */
+/** Owner ID for the sandbox objects that aren't tied to any one network. */
 export function sandboxOwner(id: Id): OwnerId {
   return `sandbox:${id}`;
 }
 
-/** The owner of the objects by which this host reaches an endpoint on another host. */
+/** Owner ID for the objects that make a remote endpoint reachable from this host. */
 export function remoteOwner(id: Id): OwnerId {
   return `remote:${id}`;
 }
 
-/** The owner of the objects that a service needs on the host, or in the sandbox of the endpoint `client`. */
+/** Owner ID for a service's objects on the host, or in the sandbox of endpoint `client`. */
 export function serviceOwner(id: Id, client?: Id): OwnerId {
   return client === undefined ? `service:${id}` : `service:${id}:${client}`;
 }
 
-/** The owner of one part of the objects that enforce a network's policies, or that show its flows. */
+/** Owner ID for one group of a network's policy enforcement or flow logging objects. */
 export function policyOwner(network: Id, part: string): OwnerId {
   return `policy:${network}:${part}`;
 }
 
-/** The owner of a part of the objects that a driver needs for all its networks together. */
+/** Owner ID for one group of a driver's host-wide objects, shared by all its networks. */
 export function driverOwner(name: string, part: HostPart): OwnerId {
   return `driver:${name}:${part}`;
 }
 
 /**
- * Names the record of an owner for people: `network front`, `sandbox web`, or `web on front` for an endpoint. Returns
- * any other text unchanged.
+ * Returns an owner's display name: `network front`, `sandbox web`, or `web on front` for an endpoint. Other
+ * strings are returned unchanged.
  */
 export function nameOfOwner({ tables }: Pick<CnmContext, "tables">, owner: OwnerId): string {
-  const [kind, id] = owner.split(":") as [string, Id]; // an owner's id comes from its record
+  const [kind, id] = owner.split(":") as [string, Id]; // owner IDs embed the record ID
   if (kind === "network") return `network ${tables.networks.get(id)?.name ?? id}`;
   if (kind === "service") return `service ${tables.services.get(id)?.name ?? id}`;
   if (kind === "policy") return `policies of ${tables.networks.get(id)?.name ?? "a container"}`;
@@ -192,10 +192,7 @@ export function nameOfOwner({ tables }: Pick<CnmContext, "tables">, owner: Owner
   return `${endpoint.name} on ${tables.networks.get(endpoint.network)?.name ?? endpoint.network}`;
 }
 
-/**
- * Runs `work` with the locks of a network and a sandbox. All code that needs both takes them in this order, to avoid a
- * deadlock.
- */
+/** Runs `work` holding the network and sandbox locks. Always lock in this order to avoid deadlock. */
 export function withLocks<T>(
   context: CnmContext,
   network: Id,
@@ -205,17 +202,17 @@ export function withLocks<T>(
   return context.locks.run(networkOwner(network), () => context.locks.run(sandboxOwner(sandbox), work));
 }
 
-/** Returns the driver with this name. Throws DRIVER_NOT_FOUND. */
+/** Looks up a network driver. Throws DRIVER_NOT_FOUND. */
 export function driverOf({ drivers }: Pick<CnmContext, "drivers">, name: string): Driver {
   return drivers.get(name) ?? throwUnknown("driver", name, drivers);
 }
 
-/** Returns the IPAM driver with this name. Throws DRIVER_NOT_FOUND. */
+/** Looks up an IPAM driver. Throws DRIVER_NOT_FOUND. */
 export function ipamDriverOf({ ipamDrivers }: Pick<CnmContext, "ipamDrivers">, name: string): IpamDriver {
   return ipamDrivers.get(name) ?? throwUnknown("IPAM driver", name, ipamDrivers);
 }
 
-/** Throws DRIVER_NOT_FOUND with the names of the known drivers, and where weft looked for a plugin, if it did. */
+/** Throws DRIVER_NOT_FOUND, listing the known drivers and any plugin paths that were searched. */
 export function throwUnknown(
   what: string,
   name: string,
@@ -231,7 +228,7 @@ export function throwUnknown(
   );
 }
 
-/** Returns the network with this id. Throws NETWORK_NOT_FOUND if it does not exist or is being deleted. */
+/** Looks up a network. Throws NETWORK_NOT_FOUND if it is missing or being deleted. */
 export function networkOf(context: CnmContext, id: Id): NetworkRecord {
   const network = context.tables.networks.get(id);
   if (network === undefined || network.state === "deleting")
@@ -239,7 +236,7 @@ export function networkOf(context: CnmContext, id: Id): NetworkRecord {
   return network;
 }
 
-/** Returns the endpoint with this id. Throws ENDPOINT_NOT_FOUND if it does not exist or is being deleted. */
+/** Looks up an endpoint. Throws ENDPOINT_NOT_FOUND if it is missing or being deleted. */
 export function endpointOf({ tables }: CnmContext, id: Id): EndpointRecord {
   const endpoint = tables.endpoints.get(id);
   if (endpoint === undefined || endpoint.state === "deleting")
@@ -247,7 +244,7 @@ export function endpointOf({ tables }: CnmContext, id: Id): EndpointRecord {
   return endpoint;
 }
 
-/** Returns the sandbox with this id. Throws SANDBOX_NOT_FOUND if it does not exist or is being deleted. */
+/** Looks up a sandbox. Throws SANDBOX_NOT_FOUND if it is missing or being deleted. */
 export function sandboxOf({ tables }: CnmContext, id: Id): SandboxRecord {
   const sandbox = tables.sandboxes.get(id);
   if (sandbox === undefined || sandbox.state === "deleting")
@@ -260,7 +257,7 @@ export function awaitsNetns({ handover, externalIdentity }: SandboxRecord): bool
   return handover === true && externalIdentity === undefined;
 }
 
-/** Whether a sandbox of this host is connected to the network, or the host itself: for the routing mesh, or for its own programs. */
+/** Whether a local sandbox, or the host itself (routing mesh, host access), is on the network. */
 export function isOnHost({ tables }: Pick<CnmContext, "tables">, network: Id): boolean {
   if (tables.networks.get(network)?.meshAddresses !== undefined) return true;
   for (const id of tables.endpointsOf(network).values()) {
@@ -270,7 +267,7 @@ export function isOnHost({ tables }: Pick<CnmContext, "tables">, network: Id): b
   return false;
 }
 
-/** Returns the attachments of a sandbox in the order in which its endpoints joined. */
+/** Returns a sandbox's attachments in join order. */
 export function attachmentsOf({ tables }: CnmContext, sandbox: Id): readonly EndpointAttachment[] {
   return tables.endpointsIn(sandbox).flatMap((endpoint) => {
     const network = tables.networks.get(endpoint.network);
@@ -278,10 +275,7 @@ export function attachmentsOf({ tables }: CnmContext, sandbox: Id): readonly End
   });
 }
 
-/**
- * Calls `allocate`. If it fails because something is in use while deletions are still running, waits for them and tries
- * once more.
- */
+/** Calls `allocate`. If a resource is in use while deletions are pending, waits and retries once. */
 export async function allocateOrWait<T>(context: CnmContext, allocate: () => Promise<T>): Promise<T> {
   try {
     return await allocate();
@@ -293,8 +287,8 @@ export async function allocateOrWait<T>(context: CnmContext, allocate: () => Pro
 }
 
 /**
- * Removes objects that owners give up. Never rejects, because the deletion is already recorded: `removed` reports every
- * failure. It resolves when the objects are gone from the kernel.
+ * Removes objects that their owners no longer need. Never rejects, because the deletion is already committed.
+ * `removed` resolves once the objects are gone from the kernel, and carries any failure.
  */
 export async function takeDown(
   context: CnmContext,
@@ -304,21 +298,18 @@ export async function takeDown(
     return await context.reconciler.takeDown(changes);
   } catch (error) {
     const removed = Promise.reject(error);
-    removed.catch(() => {}); // avoids an unhandled rejection when nobody awaits it
+    removed.catch(() => {}); // avoid an unhandled rejection if never awaited
     return { removed };
   }
 }
 
-/**
- * Resolves when `first` has resolved and the removed objects are gone from the kernel. Rejects when some could not be
- * removed.
- */
+/** Waits for `first`, then for the kernel objects to be removed. Rejects if any removal fails. */
 export function removedAfter(
   first: Promise<unknown>,
   takenDown: Promise<{ readonly removed: Promise<void> }>,
 ): Promise<void> {
   const removed = first.then(async () => (await takenDown).removed);
-  removed.catch(() => {}); // avoids an unhandled rejection when nobody awaits it
+  removed.catch(() => {}); // avoid an unhandled rejection if never awaited
   return removed;
 }
 
@@ -342,7 +333,7 @@ function isShortage(error: unknown): boolean {
   return error instanceof WeftError && shortages.includes(error.code);
 }
 
-/** Whether a change failed and could not be undone completely, so that some of its objects are still in the kernel. */
+/** Whether the error means that a rollback was incomplete and left objects in the kernel. */
 export function leavesObjectsInKernel(error: unknown): boolean {
   return isWeftError(error, "TEARDOWN");
 }

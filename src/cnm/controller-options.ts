@@ -12,65 +12,54 @@ import type { ThreadStats } from "./metrics/stats.ts";
 import type { EngineFolders } from "./networks/engine-files.ts";
 import type { PluginDrivers } from "./plugin-drivers.ts";
 
-/** The names of the drivers that are part of weft. */
+/** The built-in network drivers. */
 export const nativeDriverNames = ["bridge", "macvlan", "ipvlan", "host", "null"] as const;
 
-/** The name of a native driver. */
 export type NativeDriverName = (typeof nativeDriverNames)[number];
 
-/** The settings of a native driver. There are none yet. */
+/** Settings for a built-in driver. None are defined yet. */
 export type NativeDriverSettings = Readonly<Record<string, never>>;
 
-/** The options of {@link Controller.open}. */
+/** Options for {@link Controller.open}. */
 export interface ControllerOptions {
-  /**
-   * Absolute path of the controller's folder. It is created with mode 0700. Only one controller can use it at a time.
-   */
+  /** Absolute path of the state directory, created with mode 0700. Exclusive to one controller. */
   readonly root: string;
-  /** The native drivers to use. Default: all. */
+  /** The built-in drivers to enable. Default: all. */
   readonly drivers?: { readonly [Name in NativeDriverName]?: NativeDriverSettings };
-  /** Additional network drivers of the embedding program. */
+  /** Custom network drivers supplied by the application. */
   readonly extraDrivers?: readonly Driver[];
-  /** Additional IPAM drivers of the embedding program, besides `default` and `null`. */
+  /** Custom IPAM drivers, in addition to `default` and `null`. */
   readonly extraIpamDrivers?: readonly IpamDriver[];
   /**
-   * The pools that subnets are chosen from. Default: the 31 networks that Docker uses (moby:
+   * Pools to allocate subnets from. Default: Docker's 31 networks (moby:
    * daemon/libnetwork/ipamutils/utils.go).
    */
   readonly defaultAddressPools?: readonly AddressPoolConfig[];
-  /**
-   * Default driver options by driver name. They do not apply to the predefined networks, nor to networks with
-   * `configFrom`.
-   */
+  /** Default options per driver. Not applied to predefined networks or those with `configFrom`. */
   readonly defaultNetworkOptions?: Readonly<Record<string, DriverOptions>>;
-  /**
-   * The host's addresses that replace `host-gateway` in a sandbox's extra hosts. Default: the gateway addresses of the
-   * network `bridge`.
-   */
+  /** What `host-gateway` resolves to in extra hosts. Default: the `bridge` network's gateways. */
   readonly hostGatewayAddresses?: readonly string[];
-  /** Name servers that sandboxes use besides the host's. The subnets that weft chooses avoid them. */
+  /** DNS servers that sandboxes use besides the host's. Subnet allocation avoids these addresses. */
   readonly nameservers?: readonly string[];
-  /** Path of the network namespace to use as the host. Default: the namespace of this process. */
+  /** Path of the network namespace to treat as the host. Default: the current namespace. */
   readonly hostNetns?: string;
-  /** Whether to repair weft's objects automatically when another program changes them. Default: true. */
+  /** Automatically repair weft's objects when another process modifies them. Default: true. */
   readonly selfRepair?: boolean;
   /**
-   * Whether to leave `bridge-nf-call-iptables` unchanged. Default: false. If br_netfilter is loaded and no other
-   * firewall filters forwarded packets, weft turns the setting off while it has networks. Frames between sandboxes of
-   * one network then skip the IP rules.
+   * Leave `bridge-nf-call-iptables` unchanged. Default: false. Normally, if br_netfilter is loaded and no
+   * other firewall filters forwarded packets, weft disables the sysctl while it has networks, so traffic
+   * within a network bypasses the IP rules.
    */
   readonly keepBridgeNetfilter?: boolean;
-  /** Where to write files by which container engines find the networks. Default: nowhere. */
+  /** Where to write network config files for container engines. By default, none are written. */
   readonly engineFolders?: EngineFolders;
   /** Path of the host's resolv.conf. Default: `/etc/resolv.conf`. */
   readonly resolvConf?: string;
-  /** Receives the controller's events, including those during the opening. */
+  /** Receives controller events, including those emitted during startup. */
   readonly onEvent?: (event: ControllerEvent) => void;
 }
 
-/**
- * The parts that a controller is built from. {@link ControllerOptions} create the real ones; tests use parts in memory.
- */
+/** A controller's dependencies, built from {@link ControllerOptions}. Tests use in-memory fakes. */
 export interface ControllerParts {
   readonly root: string;
   readonly hostNetnsPath: string;
@@ -78,18 +67,18 @@ export interface ControllerParts {
   readonly kernel: Kernel;
   readonly facts: HostFacts;
   readonly held: readonly HeldHandler[];
-  /** Reserves the host's ports for the published ports of sandboxes. */
+  /** Reserves host ports for published ports. */
   readonly hostPorts: HostPorts;
   /**
-   * Returns sockets for a dry run. They report the ports that other programs use, and bind nothing. `own` are the
-   * controller's bindings.
+   * Returns dry-run sockets, which detect ports used by other processes without binding anything. `own` lists
+   * this controller's bindings.
    */
   readonly observePorts?: (own: readonly PortBinding[]) => PortSockets;
   readonly drivers: readonly (Driver | NativeDriverName)[];
-  /** What this host is in a cluster. Without it, there is no driver `overlay`. */
+  /** This host's cluster state. Required for the `overlay` driver. */
   readonly overlay?: OverlayFacts | undefined;
   readonly ipamDrivers: readonly IpamDriver[];
-  /** Where drivers that are in neither list come from. Without it, there are no others. */
+  /** Resolves drivers not in `drivers` or `ipamDrivers`. If unset, plugins are disabled. */
   readonly plugins?: PluginDrivers | undefined;
   readonly defaultAddressPools: readonly AddressPoolConfig[];
   readonly defaultNetworkOptions?: Readonly<Record<string, DriverOptions>>;
@@ -102,14 +91,14 @@ export interface ControllerParts {
   readonly engineFolders?: EngineFolders | undefined;
   readonly clock: Clock;
   readonly random: Random;
-  /** Functions to call, in this order, after everything else was closed. A failure does not stop the others. */
+  /** Cleanup hooks, run in order after everything else has closed. A failure doesn't skip the rest. */
   readonly onClose: readonly (() => unknown)[];
-  /** Functions that remove the parts' own files and mounts from the host during a purge. */
+  /** Purge hooks that remove the dependencies' files and mounts from the host. */
   readonly onPurge: readonly (() => unknown)[];
-  /** Returns the figures of the worker threads. */
+  /** Worker thread statistics. */
   readonly threads?: ThreadStats;
-  /** Called once with the function that hears which names restricted sandboxes look up. */
+  /** Called once to register a listener for DNS lookups by egress-restricted sandboxes. */
   readonly hearLookups?: ((listener: (lookup: NameLookup) => Promise<void>) => void) | undefined;
-  /** Called once with the listener for the parts' own events. */
+  /** Called once to register a listener for the dependencies' events. */
   readonly subscribe?: (listener: (event: ControllerEvent) => void) => void;
 }

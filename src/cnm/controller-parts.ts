@@ -33,12 +33,11 @@ import { portHandler } from "./published-ports/port-holder.ts";
 import { lockController, RootPaths } from "./records/root-folder.ts";
 import { schema } from "./records/schema.ts";
 
-/** The network namespace of this process. */
 const ownNetns = "/proc/self/ns/net";
 
 /**
- * Opens the parts of a real controller: root folder, store, kernel, facts, resolver and ports. Throws ROOT_REQUIRED,
- * INVALID_OPTION, CONTROLLER_RUNNING or SCHEMA_NEWER; then everything is closed again.
+ * Opens a controller's real dependencies: root directory, store, kernel, host facts, resolver and ports. On
+ * failure, closes whatever was opened. Throws ROOT_REQUIRED, INVALID_OPTION, CONTROLLER_RUNNING or SCHEMA_NEWER.
  */
 export async function openParts(options: ControllerOptions): Promise<ControllerParts> {
   requireRoot();
@@ -61,7 +60,7 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
   };
   try {
     opened(lockController(paths, hostNetnsPath));
-    const dns = opened(new RestartingResolver()); // first and not awaited, because its thread takes the longest to start
+    const dns = opened(new RestartingResolver()); // its thread is slowest to start, so launch it first without waiting
     const store = opened(await LmdbStore.open({ path: paths.store, schema }));
     closeOnExecBelow(realpathSync(paths.store));
     if (!isMountPoint(paths.run)) onFailure.push(() => unmountPrivateFolder(paths.run));
@@ -123,7 +122,7 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
       },
     };
   } catch (error) {
-    await runAll("close", [...undo, ...onFailure]).catch(() => {}); // the caller needs the first error
+    await runAll("close", [...undo, ...onFailure]).catch(() => {}); // keep the original error
     throw error;
   }
 }
@@ -131,7 +130,8 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
 function prepareRunFolder(paths: RootPaths): void {
   mountPrivateFolder(paths.run);
   mkdirSync(paths.netnsFolder, { recursive: true, mode: 0o700 });
-  // A container can turn its /etc/hostname into a set-uid binary, so no other user may reach these files (CVE-2021-41091).
+  // A container can turn its /etc/hostname into a setuid binary, so other users must not have access to these
+  // files (CVE-2021-41091).
   mkdirSync(paths.fileFolder, { recursive: true });
   chmodSync(paths.fileFolder, 0o700);
 }
@@ -141,20 +141,20 @@ function chosenDrivers({ drivers, extraDrivers = [] }: ControllerOptions): Contr
   return [...names, ...extraDrivers];
 }
 
-/** Returns an identifier of this host, from which its unique local addresses (RFC 4193) are derived. */
+/** Returns the host identifier that seeds unique local addresses (RFC 4193). */
 function hostId(): string {
   const file = "/etc/machine-id";
   const id = existsSync(file) ? readFileSync(file, "utf8").trim() : "";
   return id === "" ? hostname() : id;
 }
 
-/** Deletes the store, the files and the lock, and the root folder if it is then empty. */
+/** Deletes the store, generated files and lock file, then the root directory if it is empty. */
 function removeRoot(paths: RootPaths): void {
   for (const folder of [paths.store, paths.fileFolder]) rmSync(folder, { recursive: true, force: true });
   rmSync(paths.lock, { force: true });
   try {
     rmdirSync(paths.root);
   } catch {
-    // The folder has files of other programs.
+    // The directory contains unrelated files.
   }
 }

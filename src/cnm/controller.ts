@@ -50,30 +50,30 @@ import {
 import { Sandbox } from "./sandboxes/sandbox.ts";
 import { type TwinStep, twinParts } from "./twin/twin.ts";
 
-/** The options of a new sandbox, with the endpoints to create in it. */
+/** Options for a new sandbox, including its initial endpoints. */
 export interface NewSandbox extends SandboxOptions {
   readonly endpoints?: readonly (Omit<InitialEndpoint, "network"> & {
     readonly network: Pick<Network, "id">;
   })[];
 }
 
-/** A controller that changes nothing on the host; see {@link Controller.twin}. */
+/** A dry-run controller that never modifies the host. See {@link Controller.twin}. */
 export interface Twin {
   readonly controller: Controller;
-  /** Returns the changes to the twin's kernel so far. */
+  /** Returns the kernel changes simulated so far. */
   steps(): readonly TwinStep[];
   close(): Promise<void>;
 }
 
 /**
- * Manages the networks, endpoints and sandboxes of one host, by Docker's Container Network Model. A network namespace
- * and a root folder can each have only one controller. When the controller is closed or its process dies, the networks
- * keep working, and the next controller takes them over.
+ * Manages one host's networks, endpoints and sandboxes, following Docker's Container Network Model. Only one
+ * controller may run per network namespace and per root directory. Networks keep working after the controller
+ * closes or crashes, and the next controller adopts them.
  */
 export class Controller {
-  /** Events that no caller is waiting for, such as failures in the background. */
+  /** Asynchronous events, such as background failures. */
   readonly events = new Events<ControllerEvent>();
-  /** The policies of the networks, and their flows. */
+  /** Network policies and flow logs. */
   readonly policies: Policies;
   readonly drivers: HostDrivers;
   readonly connectionLimit: ConnectionLimit;
@@ -101,15 +101,15 @@ export class Controller {
   }
 
   /**
-   * Opens a controller and makes the host match its records. Throws ROOT_REQUIRED, CONTROLLER_RUNNING with the other
-   * process's id, SCHEMA_NEWER, INVALID_OPTION, and DRIVER_NOT_FOUND if the driver of an existing network is missing.
-   * Then nothing was changed.
+   * Opens a controller and reconciles the host with the stored records. Throws ROOT_REQUIRED, CONTROLLER_RUNNING
+   * (with the other PID), SCHEMA_NEWER, INVALID_OPTION, or DRIVER_NOT_FOUND if an existing network's driver
+   * is missing. These errors leave the host unchanged.
    */
   static async open(options: ControllerOptions): Promise<Controller> {
     return Controller.assemble(await openParts(options), options.onEvent);
   }
 
-  /** Opens a controller with the given parts, such as a kernel in memory. Closes the parts when it is closed. */
+  /** Opens a controller with injected dependencies, such as a fake kernel. `close()` closes them. */
   static async assemble(
     parts: ControllerParts,
     onEvent?: (event: ControllerEvent) => void,
@@ -125,15 +125,15 @@ export class Controller {
       controller.#repair.start();
       return controller;
     } catch (error) {
-      await controller.close().catch(() => {}); // the caller needs the first error
+      await controller.close().catch(() => {}); // keep the original error
       throw error;
     }
   }
 
   /**
-   * Creates a network. Throws INVALID_NAME, INVALID_OPTION, INVALID_IPAM_CONFIG, DRIVER_NOT_FOUND, NETWORK_EXISTS,
-   * NETWORK_PREDEFINED, POOL_OVERLAP, POOLS_EXHAUSTED, and errors of the driver and the kernel; then nothing of the
-   * network remains.
+   * Creates a network, rolling back on failure. Throws INVALID_NAME, INVALID_OPTION, INVALID_IPAM_CONFIG,
+   * DRIVER_NOT_FOUND, NETWORK_EXISTS, NETWORK_PREDEFINED, POOL_OVERLAP, POOLS_EXHAUSTED, or a driver or
+   * kernel error.
    */
   async createNetwork(driver: string, name: string, options: NetworkOptions = {}): Promise<Network> {
     const record = await this.#run(
@@ -144,9 +144,9 @@ export class Controller {
   }
 
   /**
-   * Creates the predefined networks `host`, `none` and `bridge` if they are missing, and updates `bridge` to the given
-   * settings. Throws NETWORK_HAS_ENDPOINTS if `bridge` is in use and its settings have changed, and the errors of
-   * {@link Controller.createNetwork}.
+   * Creates the predefined networks `host`, `none` and `bridge` if they are missing, and updates `bridge` to
+   * the given settings. Throws NETWORK_HAS_ENDPOINTS if `bridge` is in use and its settings have changed, and
+   * the errors of {@link Controller.createNetwork}.
    */
   ensurePredefined(networks: PredefinedNetworks): Promise<void> {
     return this.#run(() => ensurePredefined(this.#context, networks), "networks ensure");
@@ -157,7 +157,7 @@ export class Controller {
     return this.#run(() => freeSubnet(this.#context, family, search));
   }
 
-  /** Returns the network with this id, name or unique id prefix. Throws NETWORK_NOT_FOUND, AMBIGUOUS_ID. */
+  /** Finds a network by ID, name or unique ID prefix. Throws NETWORK_NOT_FOUND or AMBIGUOUS_ID. */
   network(nameOrId: string): Network {
     try {
       return new Network(this.#context, this.#context.tables.findNetwork(nameOrId));
@@ -173,8 +173,8 @@ export class Controller {
   }
 
   /**
-   * Creates the sandbox of a container, with its endpoints. Throws SANDBOX_EXISTS, INVALID_NAME, INVALID_ADDRESS,
-   * INVALID_OPTION, PORT_IN_USE, and the errors of {@link Sandbox.connect}; then nothing of the sandbox remains.
+   * Creates a container's sandbox and its endpoints, rolling back on failure. Throws SANDBOX_EXISTS,
+   * INVALID_NAME, INVALID_ADDRESS, INVALID_OPTION, PORT_IN_USE, or any error from {@link Sandbox.connect}.
    */
   async createSandbox(containerId: string, wanted: NewSandbox = {}): Promise<Sandbox> {
     const { options, endpoints } = withNetworkIds(wanted);
@@ -186,15 +186,16 @@ export class Controller {
   }
 
   /**
-   * Checks a new sandbox without creating it. Throws the errors that {@link Controller.createSandbox} would throw for
-   * its options, as far as they can be found without allocating anything or changing the host.
+   * Validates sandbox options without creating anything. Throws the subset of
+   * {@link Controller.createSandbox} errors that can be detected without allocating resources or modifying
+   * the host.
    */
   checkSandbox(containerId: string, wanted: NewSandbox): void {
     const { options, endpoints } = withNetworkIds(wanted);
     checkSandbox(this.#context, containerId, options, endpoints);
   }
 
-  /** Returns the sandbox with this id, container id or unique id prefix. Throws SANDBOX_NOT_FOUND, AMBIGUOUS_ID. */
+  /** Finds a sandbox by ID, container ID or unique ID prefix. Throws SANDBOX_NOT_FOUND, AMBIGUOUS_ID. */
   sandbox(idOrContainer: string): Sandbox {
     return new Sandbox(
       this.#context,
@@ -209,36 +210,34 @@ export class Controller {
     return records.map((record) => new Sandbox(this.#context, record, this.#parts.hostNetnsPath));
   }
 
-  /**
-   * Returns what this host has heard about endpoints of a network on other hosts. It hears of them only while it has an
-   * endpoint of the network itself.
-   */
+  /** Returns a network's known remote endpoints. Tracked only while it has a local endpoint. */
   remotes(network: Id): readonly RemoteRecord[] {
     return this.#context.tables.remotes.of(network);
   }
 
   /**
-   * Takes what other hosts told of their endpoints. {@link remotes} returns it at once, and the promise resolves when the
-   * host can reach the endpoints. Failures are reported as events.
+   * Applies endpoint updates from other hosts. {@link remotes} reflects them immediately, and the promise
+   * resolves once the endpoints are reachable. Failures are reported as events.
    */
   hear(news: readonly RemoteNews[]): Promise<void> {
     return this.#run(() => hearOfRemotes(this.#context, news));
   }
 
-  /** Returns what {@link setServices} was last given, with the ports that are open on this host. */
+  /** Returns the services last passed to {@link setServices}, with the ports open on this host. */
   services(): readonly HostServiceRecord[] {
     return [...this.#context.tables.services.all()].filter(({ isDraining }) => !isDraining);
   }
 
-  /** Returns this host's present addresses that the selector of a service's port chooses. Throws KernelError. */
+  /** Returns the current host addresses that match a service port's selector. Throws KernelError. */
   selectedAddresses(selector: string): readonly IpAddress[] {
     return selectedAddresses(this.#context.facts, selector);
   }
 
   /**
-   * Replaces the services of all networks: their names, their VIPs in the sandboxes, and their ports on this host.
-   * Endpoint.setBackend() gives a service its tasks. Returns the ports that could not be opened; the next call tries them again.
-   * A service that is no longer listed keeps its established connections for as long as each call's `hasTasks` returns true for it.
+   * Replaces the full set of services: DNS names, VIPs in the sandboxes, and published ports on this host.
+   * Add backends with Endpoint.setBackend(). Returns the ports that could not be opened, which the next call
+   * retries. A removed service keeps its established connections until a call in which `hasTasks` returns
+   * false for it.
    */
   setServices(
     services: readonly VirtualService[],
@@ -247,10 +246,7 @@ export class Controller {
     return this.#run(() => setServices(this.#context, services, hasTasks));
   }
 
-  /**
-   * Asks the drivers again for a part of what they need for all their networks together, and makes the host match. Throws
-   * KernelError.
-   */
+  /** Replans and applies one group of the drivers' host-wide objects. Throws KernelError. */
   async planHost(part: HostPart): Promise<void> {
     await this.#run(async () => {
       await this.#context.reconciler.change(driverPlans(this.#context, [part]));
@@ -258,12 +254,12 @@ export class Controller {
     });
   }
 
-  /** Moves the files by which container engines know the networks. Throws FILE_EXISTS; then the files stay where they are. */
+  /** Moves the container engines' network config files. On FILE_EXISTS, nothing is moved. */
   setEngineFolders(folders: EngineFolders): Promise<void> {
     return this.#run(() => moveEngineFiles(this.#context, folders));
   }
 
-  /** Returns the differences between the host and the records. They arise when another program changes the host. */
+  /** Returns the differences between the host and the records, caused by external changes. */
   drift(): Promise<readonly HostDrift[]> {
     return this.#run(async () => {
       await stageChangedFacts(this.#context);
@@ -272,17 +268,17 @@ export class Controller {
     }, "drift");
   }
 
-  /** Makes the host match the records, and retries deletions that failed. Returns everything that is still wrong. */
+  /** Reconciles the host with the records and retries failed deletions. Returns remaining problems. */
   repair(): Promise<readonly Unrepaired[]> {
     return repairHost(this.#context);
   }
 
-  /** Counts the automatic repairs since this controller was opened. */
+  /** Automatic repair counts since this controller was opened. */
   get repairs(): RepairCounters {
     return this.#repair.counters;
   }
 
-  /** Returns the figures for metrics. Never rejects: the figures of a thread that does not answer are left out. */
+  /** Returns statistics for metrics. Never rejects: unresponsive threads are omitted. */
   stats(): Promise<ControllerStats> {
     return statsOf(this.#context, this.#parts.threads ?? {}, this.#kernel, this.repairs);
   }
@@ -292,32 +288,29 @@ export class Controller {
     return this.#context.facts.features();
   }
 
-  /**
-   * Returns a folder of the controller's store for the embedding program's records; see {@link OwnRecords}. Throws
-   * INVALID_NAME.
-   */
+  /** Returns a store namespace for application data (see {@link OwnRecords}). Throws INVALID_NAME. */
   own(name: string): OwnRecords {
     return new OwnRecords(this.#context.store, this.#context.operations, name);
   }
 
   /**
-   * Writes a consistent copy of all records to a new file (mode 0600). Throws FILE_EXISTS, DISK_FULL or STORE; then no
-   * file is left. {@link restoreRecords} reads the copy.
+   * Writes a consistent snapshot of all records to a new file (mode 0600) for {@link restoreRecords}. Throws
+   * FILE_EXISTS, DISK_FULL or STORE, leaving no partial file.
    */
   backup(file: string): Promise<void> {
     return this.#run(() => this.#context.store.backup(file), "backup");
   }
 
-  /** The number of commits to the store, across restarts. */
+  /** The store's commit count. Persists across restarts. */
   get revision(): number {
     return this.#context.store.revision;
   }
 
   /**
-   * Returns a copy of this controller for dry runs. It has the current records and allocations, the kernel objects that
-   * the reconciler knows, and the host's facts, but its store, kernel and ports are in memory. `steps` returns what was
-   * done to its kernel; call its `idle()` first to include background work. Random names and MAC addresses differ from
-   * those of a real run.
+   * Returns a copy of this controller for dry runs. It starts from the current records, allocations, cached
+   * kernel state and host facts, but uses an in-memory store, kernel and ports. `steps` returns the simulated
+   * kernel changes; await the copy's `idle()` first to include background work. Random names and MAC
+   * addresses will differ in a real run.
    */
   twin(): Promise<Twin> {
     return this.#run(async () => {
@@ -329,16 +322,13 @@ export class Controller {
     }, "twin");
   }
 
-  /** Resolves when everything that was deleted is gone from the kernel and its addresses are free. */
+  /** Resolves once all deleted objects are gone from the kernel and their addresses are released. */
   async idle(): Promise<void> {
     await this.#context.background.idle();
     await this.#context.reconciler.idle();
   }
 
-  /**
-   * Closes the controller. Sandboxes can no longer resolve names; everything else keeps working. It is safe to call it
-   * twice.
-   */
+  /** Closes the controller. Sandbox DNS stops, but everything else keeps working. Idempotent. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
@@ -353,9 +343,9 @@ export class Controller {
   }
 
   /**
-   * Deletes all sandboxes and networks, restores every host setting that weft changed, deletes the contents of the root
-   * folder, and closes the controller. If something cannot be deleted, throws and keeps the records, so that the next
-   * controller can try again.
+   * Deletes all sandboxes and networks, restores every host setting that weft changed, empties the root
+   * directory, and closes the controller. If a deletion fails, throws and keeps the records so that the next
+   * controller can retry.
    */
   async purge(): Promise<void> {
     await this.#run(async () => {}); // throws if the controller is closed
@@ -363,13 +353,13 @@ export class Controller {
       () => this.setServices([]),
       ...this.sandboxes().map((sandbox) => () => sandbox.delete()),
       () => this.idle(),
-      // Configuration networks are deleted last, because other networks depend on them.
+      // Delete config-only networks last, because other networks depend on them.
       ...this.#networksLast(({ configOnly }) => configOnly).map((network) => async () => {
         for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
         await this.#run(() => deleteNetwork(this.#context, network, true), "network delete");
       }),
       () => this.idle(),
-      () => this.connectionLimit.reconcile(), // no source is left, so this removes its table
+      () => this.connectionLimit.reconcile(), // removes its table, as no sources remain
       () => this.#run(() => removeDriverPlans(this.#context)),
       () => this.#refuseIfAnythingIsLeft(),
     ];
@@ -387,7 +377,7 @@ export class Controller {
     return [...networks.filter((network) => !last.includes(network)), ...last];
   }
 
-  /** Throws TEARDOWN if records are left. The next start needs them to try the removal again. */
+  /** Throws TEARDOWN if any records remain. The next startup needs them to retry the removal. */
   #refuseIfAnythingIsLeft(): void {
     const { networks, endpoints, sandboxes } = this.#context.tables;
     const remaining = [...networks.ids(), ...endpoints.ids(), ...sandboxes.ids()].length;
@@ -398,11 +388,11 @@ export class Controller {
       );
   }
 
-  /** Subscribes to changes of the host. */
+  /** Subscribes to resolv.conf changes and, with self-repair on, to other host changes. */
   #watchHost(): void {
     const { operations, facts } = this.#context;
     const stop = facts.followResolvConf(() => {
-      // Fails only if the controller is being closed. The next controller reads the file again.
+      // Fails only during shutdown, and the next controller rereads the file.
       operations.run(() => applyHostResolvConf(this.#context)).catch(() => {});
     });
     this.#unsubscribers.push(stop);

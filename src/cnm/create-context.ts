@@ -12,7 +12,7 @@ import { LazyStore } from "./records/lazy-store.ts";
 import { RootPaths } from "./records/root-folder.ts";
 import { Tables } from "./records/tables.ts";
 
-/** Puts a controller's context together from its parts. Its events go to `listeners`, with names in place of owners. */
+/** Builds a controller's context. Events go to `listeners` with owner IDs replaced by names. */
 export function createContext(
   parts: ControllerParts,
   journal: Journal,

@@ -24,10 +24,10 @@ import { hostNetns, type NetnsRef } from "../kernel/index.ts";
 import type { EndpointRecord, JoinRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
 import type { RootPaths } from "./records/root-folder.ts";
 
-/** A cache. Records are immutable, and every new network needs the views of all other networks. */
+/** Cached because each new network needs a view of every other one. Records are immutable. */
 const views = new WeakMap<NetworkRecord, DriverNetwork>();
 
-/** Returns the part of a network's record that drivers see. */
+/** Returns the driver-facing view of a network record. */
 export function driverNetwork(record: NetworkRecord): DriverNetwork {
   const known = views.get(record);
   if (known !== undefined) return known;
@@ -37,19 +37,18 @@ export function driverNetwork(record: NetworkRecord): DriverNetwork {
   return view;
 }
 
-/** Returns the part of an endpoint's record that drivers see, with the ports of its sandbox if the driver needs them. */
+/** Returns the driver-facing view of an endpoint record, optionally with its sandbox's ports. */
 export function driverEndpoint(record: EndpointRecord, ports?: SandboxRecord["ports"]): DriverEndpoint {
   const { id, name, options, macAddress } = record;
   const addresses = record.addresses.map(({ address }) => address);
   return { id, name, options, macAddress, addresses, ...(ports === undefined ? {} : { ports }) };
 }
 
-/** Returns the network namespace of a sandbox. */
 export function sandboxNetns(paths: RootPaths, sandbox: Pick<SandboxRecord, "id" | "hostNetns">): NetnsRef {
   return sandbox.hostNetns ? hostNetns : paths.netns(sandbox.id);
 }
 
-/** Returns the part of a sandbox's record that drivers see, with the name of the endpoint's interface. */
+/** Returns the driver-facing view of a join: the sandbox and the endpoint's interface name. */
 export function driverJoin(
   paths: RootPaths,
   sandbox: Pick<SandboxRecord, "id" | "hostNetns" | "ports">,
@@ -60,8 +59,8 @@ export function driverJoin(
 }
 
 /**
- * Calls a driver. An error that is not a WeftError becomes ABORTED if the signal was aborted, or else INVALID_DRIVER_RESPONSE.
- * Both contain the driver's own message.
+ * Calls a driver. Errors other than WeftError are wrapped as ABORTED if the signal was aborted, and as
+ * INVALID_DRIVER_RESPONSE otherwise, with the original error as the cause.
  */
 export async function callDriver<T>(
   { name }: Pick<Driver, "name">,
@@ -83,16 +82,14 @@ export async function callDriver<T>(
   }
 }
 
-/**
- * Checks the result of a driver's createNetwork. It must be an object that JSON can represent. Throws INVALID_DRIVER_RESPONSE.
- */
+/** Validates that a driver's createNetwork returned a JSON object. Throws INVALID_DRIVER_RESPONSE. */
 export function checkedNetworkAnswer(driver: Pick<Driver, "name">, answer: unknown): NetworkAnswer {
   const refuse = refusal(driver, "createNetwork");
   if (!isRecord(answer)) throw refuse("an object", answer);
-  return readJson(answer, refuse) as NetworkAnswer; // isRecord() has checked that it is an object
+  return readJson(answer, refuse) as NetworkAnswer; // checked by isRecord() above
 }
 
-/** Checks the result of a driver's createEndpoint. Throws INVALID_DRIVER_RESPONSE. */
+/** Validates the result of a driver's createEndpoint. Throws INVALID_DRIVER_RESPONSE. */
 export function checkedEndpointAnswer(driver: Pick<Driver, "name">, answer: unknown): EndpointAnswer {
   const refuse = refusal(driver, "createEndpoint");
   if (!isRecord(answer)) throw refuse("an object", answer);
@@ -103,7 +100,7 @@ export function checkedEndpointAnswer(driver: Pick<Driver, "name">, answer: unkn
   };
 }
 
-/** Checks the result of a driver's join. Throws INVALID_DRIVER_RESPONSE. */
+/** Validates the result of a driver's join. Throws INVALID_DRIVER_RESPONSE. */
 export function checkedJoinAnswer(driver: Pick<Driver, "name">, answer: unknown): JoinAnswer {
   const refuse = refusal(driver, "join");
   if (!isRecord(answer)) throw refuse("an object", answer);
@@ -190,7 +187,7 @@ function interfaceAddresses(value: unknown, what: string, refuse: Refuse): reado
 function stringMap(value: unknown, refuse: Refuse): Readonly<Record<string, string>> {
   if (!isRecord(value) || Object.values(value).some((one) => typeof one !== "string"))
     throw refuse("an object of texts", value);
-  return value as Readonly<Record<string, string>>; // checked just now
+  return value as Readonly<Record<string, string>>; // checked above
 }
 
 function readFamily(value: unknown, refuse: Refuse): Family {

@@ -20,10 +20,7 @@ import type { Tables } from "./records/tables.ts";
 
 type Parts = Pick<ControllerParts, "drivers" | "overlay" | "facts">;
 
-/**
- * Returns a controller's drivers by name: the native drivers, with the host facts that they need, and the embedding
- * program's own.
- */
+/** Builds the driver registry from the built-in drivers and any custom ones. */
 export function driversOf(parts: Parts, tables: Tables, journal: Journal): Map<string, Driver> {
   const drivers = new Map<string, Driver>();
   const host = bridgeFacts(parts.facts, journal, parentFacts(parts.facts, tables, drivers));
@@ -73,15 +70,13 @@ function bridgeFacts(facts: HostFacts, journal: Journal, parents: ParentFacts): 
   };
 }
 
-/**
- * Returns the facts that drivers need before they build a network on a host link, including the other networks on it.
- */
+/** Returns what drivers need to know about parent interfaces, including which networks use them. */
 function parentFacts(
   facts: HostFacts,
   tables: Pick<Tables, "networks">,
   drivers: ReadonlyMap<string, Driver>,
 ): ParentFacts {
-  const ipv6 = facts.sysctl("net/ipv6/conf/all/forwarding") !== undefined; // it cannot change while the kernel runs
+  const ipv6 = facts.sysctl("net/ipv6/conf/all/forwarding") !== undefined; // cannot change without a reboot
   return {
     link: (name) => facts.link(name),
     linksOn: (name) => facts.linksOn(name),
@@ -93,9 +88,7 @@ function parentFacts(
   };
 }
 
-/**
- * Returns the networks that use a host link, including networks that are being deleted, whose links may still exist.
- */
+/** Returns the networks using a parent interface. Includes deleting ones, whose links may remain. */
 function parentUsers(
   { networks }: Pick<Tables, "networks">,
   drivers: ReadonlyMap<string, Driver>,
@@ -110,18 +103,16 @@ function parentUsers(
 /** Matches the forwarding sysctl of a link or of `default`, but not of `all`. */
 const perLink = /^net\/ipv([46])\/conf\/(?!all\/)([^/]+)\/forwarding$/;
 
-/**
- * Whether forwarding was on for the whole host before weft changed it. If weft has changed it, the journal has the
- * former value.
- */
+/** Whether host-wide forwarding was on before weft changed it. The journal has the original value. */
 function forwardedBefore(facts: HostFacts, journal: Journal, family: Family): boolean {
   const former = formerHostForwarding(journal, family);
   return former === undefined ? isForwarding(facts, family) : former !== "0";
 }
 
 /**
- * Returns the links on which forwarding was on before weft changed the host, and `default` if it was on for new links.
- * Returns nothing if the whole host forwarded, because weft then changes no forwarding setting.
+ * Returns the links that had forwarding enabled before weft changed the host, plus `default` if it was
+ * enabled for new links. Empty if host-wide forwarding was already on, since weft then leaves all forwarding
+ * settings alone.
  */
 function forwardingLinksBefore(facts: HostFacts, journal: Journal, family: Family): readonly string[] {
   if (forwardedBefore(facts, journal, family)) return [];

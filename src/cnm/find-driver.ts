@@ -4,18 +4,15 @@ import type { IpamDriver } from "../ipam/index.ts";
 import { type CnmContext, throwUnknown } from "./context.ts";
 import { replayLeases } from "./recovery/replay-leases.ts";
 
-/**
- * Returns the driver for a new network, which may be a plugin that weft does not know yet. Throws DRIVER_NOT_FOUND and
- * PLUGIN_UNREACHABLE.
- */
+/** Finds a driver, activating its plugin if needed. Throws DRIVER_NOT_FOUND or PLUGIN_UNREACHABLE. */
 export function findDriver({ drivers, plugins }: CnmContext, name: string): Promise<Driver> {
   return found("driver", name, drivers, (one) => plugins?.driver(one));
 }
 
-/** The IPAM drivers that were reminded of what they gave before weft started. */
+/** Tracks lease replay per IPAM driver, so that existing leases are replayed once after startup. */
 const reminded = new WeakMap<IpamDriver, Promise<void>>();
 
-/** Like {@link findDriver}, for the IPAM driver of a new network or endpoint. */
+/** Like {@link findDriver}, but for IPAM drivers. */
 export async function findIpamDriver(context: CnmContext, name: string): Promise<IpamDriver> {
   const { ipamDrivers, plugins } = context;
   const driver = await found("IPAM driver", name, ipamDrivers, (one) => plugins?.ipamDriver(one));
@@ -44,7 +41,7 @@ async function found<T extends Pick<Driver, "activate">>(
     if (!isWeftError(error, "DRIVER_NOT_FOUND")) throw error;
     throwUnknown(what, name, known, error);
   }
-  const first = known.get(name) ?? driver; // another request may have found it meanwhile
+  const first = known.get(name) ?? driver; // a concurrent request may have registered it
   known.set(name, first);
   return first;
 }

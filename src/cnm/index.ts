@@ -1,4 +1,4 @@
-// Docker's Container Network Model: the records of networks, endpoints and sandboxes, and their operations.
+// Docker's Container Network Model: network, endpoint and sandbox records, and the operations on them.
 // Start with endpoints/connect.ts.
 // May import: drivers, policy, balancer, ports, dns, ipam, plugins, facts, reconciler, kernel, store, core.
 

@@ -4,14 +4,12 @@ import { WeftError } from "../core/index.ts";
 const maxNameLength = 128;
 const nameText = /^[A-Za-z0-9][A-Za-z0-9_.-]*$/;
 
-/** Whether {@link checkName} takes the name. */
+/** Whether {@link checkName} accepts the name. */
 export function isName(name: string): boolean {
   return name.length <= maxNameLength && nameText.test(name);
 }
 
-/**
- * Checks the name of a network, endpoint or container. `what` says which, for the error message. Throws INVALID_NAME.
- */
+/** Validates a network, endpoint or container name (`what` labels the error). Throws INVALID_NAME. */
 export function checkName(what: string, name: string): void {
   if (name.trim() === "") throw new WeftError("INVALID_NAME", `invalid ${what} name: name is empty`);
   if (name.length > maxNameLength) {
@@ -28,10 +26,7 @@ export function checkName(what: string, name: string): void {
   }
 }
 
-/**
- * Returns the one of `names` that equals `name` in DNS, where upper and lower case are the same (RFC 4343), or
- * undefined.
- */
+/** Finds `name` in `names`, ignoring case as DNS does (RFC 4343). */
 export function sameName(names: Iterable<string>, name: string): string | undefined {
   const wanted = name.toLowerCase();
   for (const one of names) if (one.toLowerCase() === wanted) return one;
@@ -41,8 +36,8 @@ export function sameName(names: Iterable<string>, name: string): string | undefi
 const hostnameText = /^(?!-)[A-Za-z0-9_-]{1,63}(?<!-)(\.(?!-)[A-Za-z0-9_-]{1,63}(?<!-))*$/;
 
 /**
- * Checks a host or domain name (RFC 1123, section 2.1, with underscores). The kernel limits both to 64 bytes
- * (__NEW_UTS_LEN in include/uapi/linux/utsname.h). Throws INVALID_NAME.
+ * Validates a hostname or domain name (RFC 1123, section 2.1, plus underscores). The kernel limits both to 64
+ * bytes (__NEW_UTS_LEN in include/uapi/linux/utsname.h). Throws INVALID_NAME.
  */
 export function checkHostname(what: string, name: string): void {
   if (name === "" || (name.length <= 64 && hostnameText.test(name))) return;
@@ -55,7 +50,7 @@ export function checkHostname(what: string, name: string): void {
 /** The maximum length of an interface name, in bytes: IFNAMSIZ - 1 (include/uapi/linux/if.h). */
 const interfaceNameLength = 15;
 
-/** Checks the name of an interface in a sandbox. Throws INVALID_NAME. */
+/** Validates a sandbox interface name. Throws INVALID_NAME. */
 export function checkInterfaceName(name: string): void {
   if (/^[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}$/.test(name)) return;
   throw new WeftError(
@@ -64,7 +59,7 @@ export function checkInterfaceName(name: string): void {
   );
 }
 
-/** Checks a word for resolv.conf, where spaces and line breaks would split it. Throws INVALID_OPTION. */
+/** Validates a resolv.conf token, which must not contain whitespace. Throws INVALID_OPTION. */
 export function checkResolverWord(what: string, word: string): void {
   if (/^[\x21-\x7e]{1,255}$/.test(word)) return;
   throw new WeftError(
@@ -73,7 +68,7 @@ export function checkResolverWord(what: string, word: string): void {
   );
 }
 
-/** Returns the first free name that consists of `prefix` and a number, such as eth0. Throws INTERFACE_NAME_IN_USE. */
+/** Returns the first unused name of the form `<prefix><n>`, like eth0. Throws INTERFACE_NAME_IN_USE. */
 export function freeInterfaceName(prefix: string, taken: ReadonlySet<string>): string {
   for (let i = 0; ; i++) {
     const name = `${prefix}${i}`;

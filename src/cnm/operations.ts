@@ -1,6 +1,6 @@
 import { type Clock, WeftError } from "../core/index.ts";
 
-/** The operations that callers can ask for, by their names in the metrics. */
+/** Controller operation names, used as metric labels. */
 export const verbs = [
   "network create",
   "network delete",
@@ -19,10 +19,9 @@ export const verbs = [
   "own records",
 ] as const;
 
-/** The name of an operation. */
 export type Verb = (typeof verbs)[number];
 
-/** The operations that are running. After {@link end}, no new one starts. */
+/** Tracks in-flight operations. No new ones can start after {@link end}. */
 export class Operations {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #running = new Set<Promise<unknown>>();
@@ -33,17 +32,17 @@ export class Operations {
     this.#clock = clock;
   }
 
-  /** How often each operation ran, and how long it took. Operations that never ran are left out. */
+  /** Counts and durations per operation. Operations that never ran are omitted. */
   get figures(): Readonly<Partial<Record<Verb, Durations>>> {
     return Object.fromEntries([...this.#counters].map(([verb, counter]) => [verb, counter.figures]));
   }
 
-  /** The number of operations that are running. */
+  /** The number of in-flight operations. */
   get running(): number {
     return this.#running.size;
   }
 
-  /** Runs `work`, and counts it if it has a verb. Throws CONTROLLER_CLOSED after {@link end}. */
+  /** Runs `work`, recording metrics if `verb` is given. Throws CONTROLLER_CLOSED after {@link end}. */
   async run<T>(work: () => Promise<T>, verb?: Verb): Promise<T> {
     if (this.#ended) throw new WeftError("CONTROLLER_CLOSED", "the controller is closed");
     const running = verb === undefined ? work() : this.#counted(work, verb);
@@ -55,7 +54,7 @@ export class Operations {
     }
   }
 
-  /** Refuses new operations, and resolves when all running ones have ended. */
+  /** Stops accepting operations and waits for in-flight ones to finish. */
   async end(): Promise<void> {
     this.#ended = true;
     await Promise.allSettled(this.#running); // their callers get the errors
@@ -79,7 +78,7 @@ export class Operations {
   }
 }
 
-/** Runs work that continues after the caller has its answer. */
+/** Runs background jobs that outlive the request that started them. */
 export class Background {
   readonly #running = new Map<string, Promise<unknown>>();
   readonly #failures = new Map<string, unknown>();
@@ -89,7 +88,7 @@ export class Background {
     this.#onFailure = onFailure;
   }
 
-  /** Runs `work` after the earlier work with the same key. A failure is passed to `onFailure`. */
+  /** Queues `work` behind earlier jobs with the same key. Errors go to `onFailure`. */
   start(key: string, work: () => Promise<void>): void {
     const previous = this.#running.get(key) ?? Promise.resolve();
     const running: Promise<unknown> = previous
@@ -107,62 +106,58 @@ export class Background {
     this.#running.set(key, running);
   }
 
-  /** Whether work with this key is running or waiting. */
+  /** Whether a job with this key is running or queued. */
   has(key: string): boolean {
     return this.#running.has(key);
   }
 
-  /** Returns the error of the last work with this key, or undefined if it succeeded. */
+  /** Returns the error from the last job with this key, or undefined if it succeeded. */
   failureOf(key: string): unknown {
     return this.#failures.get(key);
   }
 
-  /** Resolves when all work with this key has ended, whether or not it failed. */
+  /** Resolves when all jobs with this key have finished, successfully or not. */
   async settled(key: string): Promise<void> {
     await this.#running.get(key);
   }
 
-  /** The number of keys with work. */
+  /** The number of keys with pending jobs. */
   get size(): number {
     return this.#running.size;
   }
 
-  /** Whether any work is running. */
   get busy(): boolean {
     return this.#running.size > 0;
   }
 
-  /** Resolves when the work that is running now has ended. Does not wait for work that starts later. */
+  /** Waits for the current jobs, but not for any started later. */
   async current(): Promise<void> {
     await Promise.all(this.#running.values());
   }
 
-  /** Resolves when no work is running any more. */
+  /** Resolves when no jobs are left. */
   async idle(): Promise<void> {
     while (this.#running.size > 0) await Promise.all(this.#running.values());
   }
 }
 
-/** Upper bounds of the histogram's buckets, in ms. One more bucket counts the durations above the last bound. */
+/** Histogram bucket upper bounds, in ms. An overflow bucket counts anything longer. */
 export const durationBounds: readonly number[] = [
   1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000,
 ];
 
-/** A histogram of durations. Its counters never decrease. */
+/** A histogram of durations. All counters are monotonic. */
 export interface Durations {
   readonly count: number;
-  /** How many of them failed. */
+  /** The number of operations that failed. */
   readonly failures: number;
   /** The sum of all durations, in ms. */
   readonly totalMs: number;
-  /**
-   * The number of durations in each bucket. A duration counts only in the first bucket whose bound it does not exceed;
-   * see {@link durationBounds}.
-   */
+  /** Per-bucket counts (not cumulative). The bounds in {@link durationBounds} are inclusive. */
   readonly classes: readonly number[];
 }
 
-/** Counts {@link Durations}. */
+/** Accumulates a {@link Durations} histogram. */
 export class DurationCounter {
   #count = 0;
   #failures = 0;

@@ -46,7 +46,7 @@ import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records/rec
 import { hostnameFile, hostsFile, resolvConfFile } from "./sandboxes/sandbox-files.ts";
 import { endpointOption, interfaceSysctls } from "./sandboxes/sysctl-options.ts";
 
-/** Returns what each driver needs for all its networks together: all parts, or the given ones. */
+/** Plans each driver's host-wide objects, optionally limited to `parts`. */
 export function driverPlans({ drivers }: CnmContext, parts: readonly HostPart[] = hostParts): Changes {
   return new Map(
     [...drivers.values()].flatMap((driver) =>
@@ -55,27 +55,27 @@ export function driverPlans({ drivers }: CnmContext, parts: readonly HostPart[] 
   );
 }
 
-/** Removes what the drivers need for all their networks together. Throws the kernel's errors. */
+/** Removes every driver's host-wide objects. Throws kernel errors. */
 export async function removeDriverPlans({ drivers, reconciler }: CnmContext): Promise<void> {
   const owners = [...drivers.keys()].flatMap((name) => hostParts.map((part) => driverOwner(name, part)));
   const { removed } = await reconciler.takeDown(new Map(owners.map((owner) => [owner, []])));
   await removed;
 }
 
-/** Returns the kernel objects that a network needs, computed from its record. Throws the driver's errors. */
+/** Computes a network's desired kernel objects from its record. Throws driver errors. */
 export function networkPlan(context: CnmContext, network: NetworkRecord): readonly Wanted[] {
   const driver = driverOf(context, network.driver);
   const mesh =
     network.meshAddresses && driver.cluster?.planMesh(driverNetwork(network), network.meshAddresses);
   const planned = [...driver.planNetwork(driverNetwork(network)), ...(mesh ?? [])];
-  // Engines have networks of their own with the names of the predefined ones.
+  // Skip engine config files: engines already have their own networks with the predefined names.
   if (network.predefined === true) return planned;
   return [...planned, ...engineFiles(context.engineFolders, network).map((object) => ({ object }))];
 }
 
 /**
- * Returns the objects that an endpoint needs in `sandbox`: its interface, its static routes and its published names.
- * Throws INTERNAL if a record is missing, and the driver's errors.
+ * Plans an endpoint's interface, static routes and DNS names in `sandbox`. Throws driver errors, or INTERNAL
+ * if a record is missing.
  */
 export function endpointPlan(
   context: CnmContext,
@@ -111,10 +111,7 @@ function sandboxOfEndpoint({ tables }: CnmContext, { join }: EndpointRecord): Sa
   return join === undefined ? undefined : tables.sandboxes.get(join.sandbox);
 }
 
-/**
- * Adds the sysctls and link-local addresses from an endpoint's options to its driver's plan. They replace sysctls with
- * the same key.
- */
+/** Adds the endpoint's sysctls and link-local IPs to a driver's plan, overriding matching sysctls. */
 function withEndpointOptions(
   plan: readonly Wanted[],
   { options, linkLocal: addresses = [] }: Pick<EndpointRecord, "options" | "linkLocal">,
@@ -140,15 +137,15 @@ function staticRoutes(netns: string, link: string, answer: JoinAnswer): readonly
   }));
 }
 
-/** Makes the host match a sandbox's record and attachments. Throws the kernel's errors. */
+/** Reconciles the host with a sandbox's record and attachments. Throws kernel errors. */
 export async function applySandbox(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
   const plan = sandboxPlan(context, sandbox, attachmentsOf(context, sandbox.id));
   await context.reconciler.change(new Map([[sandboxOwner(sandbox.id), plan]]));
 }
 
 /**
- * Returns the objects that a sandbox needs besides those of its endpoints: the namespace, the files, the default
- * routes, the resolver and the published ports. `attachments` are in the order in which the endpoints joined.
+ * Plans a sandbox's own objects, excluding its endpoints: the namespace, files, default routes, resolver and
+ * published ports. `attachments` must be in join order.
  */
 export function sandboxPlan(
   context: CnmContext,
@@ -159,7 +156,7 @@ export function sandboxPlan(
   const netns = sandboxNetns(paths, sandbox);
   const ordered = inGatewayOrder(attachments);
   const named = ordered.filter(({ network }) => drivers.get(network.driver)?.capabilities.names === true);
-  // A name must not lead into a closed network, because the sandbox may share an open one with its owner.
+  // Don't resolve names on icc=false overlays: the target may be reachable on another shared network.
   const searched = named.filter(({ network }) => !drivers.get(network.driver)?.cluster?.isClosed(network));
   const hasResolver = named.length > 0 && !sandbox.hostNetns;
   const file = (name: "hosts" | "resolv.conf" | "hostname", content: string): KernelObject => ({
@@ -194,8 +191,8 @@ export function sandboxPlan(
 }
 
 /**
- * The metric of default routes in namespaces of other programs. A container engine may connect its container to a network of its
- * own too. It adds a default route then, and could not if weft's had the same metric.
+ * Metric for default routes in externally owned namespaces. A container engine may also attach its own
+ * network, and adding that default route would fail if weft's had the same metric.
  */
 const externalMetric = 2048;
 
@@ -218,8 +215,9 @@ function defaultRoutes(
 }
 
 /**
- * Returns the sandbox's recorded bindings without those of a family that the host has lost. A port that another program has taken
- * stays, or any user could get its clients. The comparison is by object: a port that was lost and allocated again has a new binding.
+ * Returns a sandbox's bindings, except those in an address family that the host no longer supports. A port
+ * held by another process is kept, since otherwise any local user could hijack its traffic. Bindings are
+ * compared by identity, because a lost port gets a new binding when it is reallocated.
  */
 function activeBindings(
   lostPorts: LostPorts,
@@ -233,21 +231,17 @@ function activeBindings(
   });
 }
 
-/**
- * How published ports of one address family reach a sandbox: through the endpoint that provides its default gateway.
- */
+/** The path of published-port traffic for one address family: via the default gateway endpoint. */
 interface IngressPath {
   readonly mode: Publishing["mode"][Family];
   readonly attachment?: EndpointAttachment;
   readonly hostAddress?: IpAddress | undefined;
 }
 
-/** How published ports reach a sandbox, by the address family of the sandbox's address. */
+/** Ingress paths, keyed by the family of the sandbox's address. */
 export type IngressPaths = Readonly<Record<Family, IngressPath>>;
 
-/**
- * Returns how published ports reach a sandbox, for each address family. `ordered` are its attachments in gateway order.
- */
+/** Returns a sandbox's ingress path per address family. `ordered` must be in gateway order. */
 export function ingressPaths({ drivers }: CnmContext, ordered: readonly EndpointAttachment[]): IngressPaths {
   const pathFor = (family: Family): IngressPath => {
     const attachment = gatewayFor(ordered, family)?.attachment;
@@ -262,8 +256,9 @@ export function ingressPaths({ drivers }: CnmContext, ordered: readonly Endpoint
 }
 
 /**
- * Returns the family of the sandbox's address that serves a host address of `family`. With NAT it is the same family.
- * Otherwise the proxy can use the other family, except for SCTP. Returns undefined if the port cannot be served.
+ * Returns the sandbox address family that serves a host address of `family`. NAT keeps the same family.
+ * Without NAT, the userland proxy can cross families, except for SCTP. Returns undefined if the port cannot
+ * be served.
  */
 export function targetFamily(
   family: Family,
@@ -277,8 +272,8 @@ export function targetFamily(
 }
 
 /**
- * Returns the objects that publish a sandbox's ports: the sockets that reserve the host ports, and the objects of the
- * networks' drivers. `bindings` are the host ports; `ordered` are the attachments in gateway order.
+ * Plans a sandbox's published ports: the sockets that reserve the host ports in `bindings`, plus the network
+ * drivers' objects. `ordered` must be in gateway order.
  */
 export function portsPlan(
   context: CnmContext,
@@ -310,7 +305,7 @@ interface EndpointPublication {
   readonly publication: Publication;
 }
 
-/** Returns the published ports by endpoint. */
+/** Groups a sandbox's published ports by endpoint. */
 function publicationsOf(
   sandbox: SandboxRecord,
   bindings: readonly PortBinding[],
@@ -340,13 +335,13 @@ function publicationsOf(
 }
 
 /**
- * Returns the published ports at the sandbox's own address. A host's address in a spec limits the port to its family. A
- * port on the host's loopback address is not for other machines, so it is not open on a routed network.
+ * Returns the ports to open on the sandbox's own address. A spec with a host address applies only to that
+ * address family. Ports published on loopback are host-only, so they stay closed on a routed network.
  */
 function openPorts(specs: readonly PortSpec[], address: IpAddress, paths: IngressPaths): readonly OpenPort[] {
   const family = familyOf(address);
   const isRouted = paths[family].mode === "routed";
-  const open = new Map<string, OpenPort>(); // several ports of the host may lead to one of the sandbox
+  const open = new Map<string, OpenPort>(); // several host ports may map to one sandbox port
   for (const { hostAddress, protocol, port } of specs) {
     if (hostAddress !== undefined && familyOf(hostAddress) !== family) continue;
     if (hostAddress !== undefined && isRouted && isLoopback(hostAddress)) continue;
@@ -356,8 +351,8 @@ function openPorts(specs: readonly PortSpec[], address: IpAddress, paths: Ingres
 }
 
 /**
- * Returns where a sandbox's published ports are open: on the host, and on networks with gateway
- * mode `routed` at the sandbox's own address.
+ * Returns where a sandbox's published ports are reachable: on the host and, in `routed` gateway mode, on the
+ * sandbox's own address.
  */
 export function reachablePorts(context: CnmContext, sandbox: SandboxRecord): readonly PortBinding[] {
   if (sandbox.ports.length === 0) return [];

@@ -2,15 +2,15 @@ import { type Driver, RemoteDriver } from "../drivers/index.ts";
 import { type IpamDriver, RemoteIpamDriver } from "../ipam/index.ts";
 import { Plugin, type PluginOptions } from "../plugins/index.ts";
 
-/** The drivers of other programs. They are found when they are first named. */
+/** Drivers provided by external plugins, discovered on first use. */
 export interface PluginDrivers {
-  /** Returns the network driver of a plugin, whether the plugin runs or not. */
+  /** Returns a plugin's network driver, whether or not the plugin is running. */
   driver(name: string): Driver;
-  /** Returns the IPAM driver of a plugin, whether the plugin runs or not. */
+  /** Returns a plugin's IPAM driver, whether or not the plugin is running. */
   ipamDriver(name: string): IpamDriver;
 }
 
-/** Returns the drivers of Docker's plugins. */
+/** Returns drivers backed by Docker plugins. */
 export function dockerPlugins(options: PluginOptions): PluginDrivers {
   return {
     driver: (name) => new RemoteDriver(new Plugin(name, options)),

@@ -19,73 +19,72 @@ import type { OpenSandboxes } from "./open-sandboxes.ts";
 import { longerDelay, restartDelay } from "./restart-delay.ts";
 import { RetryQueue } from "./retry-queue.ts";
 
-/** The part of {@link Launcher} that creates and finds containers. Plans and tests replace it. */
+/** The subset of {@link Launcher} that creates and finds containers. Faked in dry runs and tests. */
 export type CommandRunner = Pick<Launcher, "create" | "find" | "clear" | "remove" | "removeOthers">;
 
-/** The parts of a daemon that {@link CommandLifecycle} uses. */
 export interface CommandLifecycleInit {
   readonly registry: ContainerRegistry;
   readonly openSandboxes: OpenSandboxes;
   readonly runner: CommandRunner;
   readonly images: Pick<Images, "layersOf">;
   readonly volumes: Pick<Volumes, "open" | "release">;
-  /** Called for each command that runs, also if an earlier daemon has started it. */
+  /** Called for each running container, including those started by a previous daemon. */
   readonly onRun: (record: ContainerRecord, run: Container) => void;
   readonly clock: Clock;
   readonly jobs: Jobs;
-  /** Held for every operation on a container, by the container's id. */
+  /** Per-container lock, keyed by ID and held for every operation. */
   readonly lock: KeyedLock;
   readonly emit: (action: string, record: ContainerRecord, facts?: Readonly<Record<string, string>>) => void;
-  /** Called for errors for which no caller waits. */
+  /** Receives background errors. */
   readonly onError: (what: string, error: unknown) => void;
 }
 
-/** How long an attached client may take to start the command, in ms. */
+/** How long an attached client has to start the container. */
 const startWithinMs = 60_000;
 
 /**
- * Starts the commands of containers, follows them, stops them and restarts them. Callers that start or stop a command
- * hold the lock of its container.
+ * Starts, monitors, stops and restarts container processes. Callers must hold the container's lock to start
+ * or stop it.
  *
- * A start is recorded before the command's first instruction, and an end before its sandbox is closed. So the daemon
- * finds every running command after a crash. A start fails if it cannot be written. An end cannot fail: readers see it
- * at once, and it is written as soon as the disk allows.
+ * A start is persisted before the process runs, and an exit before its sandbox is closed, so the daemon can
+ * find every running container after a crash. A start fails if it cannot be persisted. An exit cannot fail:
+ * it is visible immediately and written as soon as the disk allows.
  */
 export class CommandLifecycle {
   readonly #init: CommandLifecycleInit;
   readonly #retries: RetryQueue;
   readonly #runs = new Map<Id, Container>();
-  /** Containers that were created for attached clients, which will start them. */
+  /** Containers created for an attached client and waiting for it to start them. */
   readonly #ready = new Map<Id, Container>();
-  /** Timers of containers that wait for a restart, or for a start by their client. */
+  /** Timers for pending restarts and for the attached clients' start timeouts. */
   readonly #timers: ContainerTimers;
-  /** Emits the record of a container at the end of its command. The event's name is the container's id. */
+  /** Emits a container's record when it exits, using the container ID as the event name. */
   readonly #ended = new EventEmitter<Record<Id, [ContainerRecord]>>().setMaxListeners(0);
-  /** Containers whose commands are being stopped. */
+  /** Containers that are being stopped. */
   readonly #ends = new Set<Id>();
-  /** Fires when the daemon stops waiting for the ends of commands. */
+  /** Aborted when the daemon stops waiting for containers to exit. */
   readonly #givenUp = new AbortController();
   #closed = false;
 
   constructor(init: CommandLifecycleInit) {
     this.#init = init;
-    setMaxListeners(0, this.#givenUp.signal); // one listener for each command that is being stopped
+    setMaxListeners(0, this.#givenUp.signal); // one listener per stopping container
     const { clock, jobs, lock, onError } = init;
     this.#timers = new ContainerTimers(clock, (error) => onError("restart a command", error));
     this.#retries = new RetryQueue({ jobs, lock, work: (id) => this.#saveNow(id) });
   }
 
-  /** Returns the running command of a container. */
+  /** Returns the runtime handle of a running container. */
   run(id: Id): Container | undefined {
     return this.#runs.get(id);
   }
 
-  /** Returns true while a caller of {@link end} stops the command. That caller decides what follows. */
+  /** Whether an {@link end} call is stopping the container, in which case it also handles the exit. */
   isEnding(id: Id): boolean {
     return this.#ends.has(id);
   }
 
-  /** Resolves with the container's record at the next end of its command. Rejects with the reason of `signal`. */
+  /** Resolves with the container's record at its next exit. Rejects with `signal.reason` on abort. */
   async next(id: Id, signal: AbortSignal): Promise<ContainerRecord> {
     const [record] = await once(this.#ended, id, { signal }).catch(() => {
       throw signal.reason;
@@ -93,7 +92,7 @@ export class CommandLifecycle {
     return record;
   }
 
-  /** Prevents further restarts after a user's signal to `run`. The command may have ended in the meantime. */
+  /** Disables automatic restarts after a user signals `run`, which may already have exited. */
   async keepStopped(id: Id, run: Container | undefined): Promise<void> {
     const record = this.#init.registry.get(id);
     if (record === undefined) return; // the container was removed
@@ -102,7 +101,7 @@ export class CommandLifecycle {
       await this.#record({ ...record, stopped: true });
   }
 
-  /** Opens the sandbox if necessary and starts the command. If that fails, closes the sandbox and records the error. */
+  /** Starts a container, opening its sandbox if needed. A failure is recorded and closes the sandbox. */
   async start(record: ContainerRecord): Promise<void> {
     this.#timers.cancel(record.id);
     try {
@@ -114,8 +113,8 @@ export class CommandLifecycle {
   }
 
   /**
-   * Creates the container of a command that was never started, for a client that attaches before the start. Removes it
-   * again if the client does not start the command soon.
+   * Creates the runtime container ahead of its first start so that a client can attach. It is removed again
+   * if the client does not start it in time.
    */
   async prepare(record: ContainerRecord): Promise<void> {
     const { id } = record;
@@ -168,7 +167,7 @@ export class CommandLifecycle {
     });
   }
 
-  /** Records that a command could not start. A container that is just being created has no record yet. */
+  /** Records a start failure. Skipped for a container still being created, which has no record yet. */
   async #recordFailedStart(record: ContainerRecord, error: unknown): Promise<void> {
     if (this.#init.registry.get(record.id) === undefined) return;
     const ending = this.#startFailure(error);
@@ -194,7 +193,7 @@ export class CommandLifecycle {
     });
   }
 
-  /** Waits for the end of a running command. */
+  /** Monitors a running container for exit. */
   follow(record: ContainerRecord, run: Container): void {
     const { id } = record;
     this.#runs.set(id, run);
@@ -204,7 +203,7 @@ export class CommandLifecycle {
       .catch((error: unknown) => this.#init.onError("follow a command", error));
   }
 
-  /** Handles the end of a command, unless {@link end} handles it. */
+  /** Handles a container exit, unless {@link end} already did. */
   async #onExit(id: Id, run: Container, code: number | null): Promise<void> {
     await this.#init.lock.run(id, async () => {
       const record = this.#init.registry.get(id);
@@ -213,7 +212,7 @@ export class CommandLifecycle {
     });
   }
 
-  /** Records the end of a command. Then schedules a restart, or closes the sandbox. */
+  /** Records a container's exit, then schedules a restart or closes the sandbox. */
   async ended(record: ContainerRecord, code: number | null): Promise<void> {
     const at = this.#init.clock.now();
     this.#runs.delete(record.id);
@@ -240,9 +239,9 @@ export class CommandLifecycle {
   }
 
   /**
-   * Restarts a container after `delayMs`, unless a user stops or starts it first. Every start failure is retried with
-   * backoff: the container has run before, so whatever is missing may just be late, as is common at boot. That includes
-   * the executable, which may be on a file system that is not mounted yet.
+   * Restarts a container after `delayMs`, unless a user stops or starts it first. Every start failure is
+   * retried with backoff: the container has run before, so whatever is missing may just be late, as is common
+   * at boot. That includes the executable, which may be on a file system that is not mounted yet.
    */
   restartAfter(id: Id, delayMs: number): void {
     this.#timers.set(id, delayMs, () =>
@@ -262,7 +261,7 @@ export class CommandLifecycle {
     );
   }
 
-  /** Stops the command of an active container, as a user asked. */
+  /** Stops a running or restarting container at the user's request. */
   async end(
     record: ContainerRecord,
     timeout: number | undefined,
@@ -306,7 +305,7 @@ export class CommandLifecycle {
     }
   }
 
-  /** Records that a command has ended for good, and closes the sandbox. Removes the container if it has AutoRemove. */
+  /** Records a container's final exit and closes its sandbox. With AutoRemove, also removes it. */
   async #close(record: ContainerRecord): Promise<void> {
     if (record.config.AutoRemove) {
       this.#init.registry.noteGone(record);
@@ -322,13 +321,13 @@ export class CommandLifecycle {
     this.#ended.emit(ended.id, ended);
   }
 
-  /** Removes the record of a container whose command is not running, and closes its sandbox. */
+  /** Deletes a stopped container's record and closes its sandbox. */
   async drop(record: ContainerRecord): Promise<void> {
     await this.#init.registry.delete(record);
     await this.#cleanUp(record);
   }
 
-  /** Cleans up after the record of a container was removed. */
+  /** Cleans up after a container's record is deleted. */
   async #cleanUp(record: ContainerRecord): Promise<void> {
     this.#timers.cancel(record.id);
     this.#ready.delete(record.id);
@@ -340,21 +339,19 @@ export class CommandLifecycle {
     this.#init.emit("destroy", record);
   }
 
-  /** Removes the files of a container that has no record any more. Its named volumes stay. */
+  /** Removes a deleted container's files. Named volumes are kept. */
   async removeFiles(record: ContainerRecord): Promise<void> {
     await this.#init.runner.remove(record.id);
     for (const name of volumesOf(record)) await this.#init.volumes.release(name);
   }
 
-  /** Records a change that has already happened. Readers see it at once. It is written now, or as soon as possible. */
+  /** Records a change that already happened. Visible immediately and persisted as soon as possible. */
   async #record(record: ContainerRecord): Promise<void> {
     this.#init.registry.note(record);
     await this.#retries.run(record.id);
   }
 
-  /**
-   * Writes the last change of a container. Closes its sandbox if nothing needs it: no command, and no attached client.
-   */
+  /** Persists a container's state. Closes its sandbox unless a process or attached client needs it. */
   async #saveNow(id: Id): Promise<void> {
     const { registry, openSandboxes, lock } = this.#init;
     await registry.write(id);
@@ -362,30 +359,30 @@ export class CommandLifecycle {
     if ((record !== undefined && isOpen(record)) || this.#timers.has(id)) return;
     const owner = openSandboxes.leave(id);
     if (owner === undefined) return openSandboxes.close(id);
-    // The owner of the namespace may have ended before. Nobody waits, because its command may be ending just now.
+    // The namespace's owner may have exited earlier. Don't wait for its lock: it may be stopping now.
     void lock.run(owner, () => this.save(owner));
   }
 
-  /** Does the work of #saveNow, and tries again later if it fails. The caller holds the container's lock. */
+  /** Like #saveNow, but retries on failure. The caller must hold the container's lock. */
   save(id: Id): Promise<void> {
     return this.#retries.run(id);
   }
 
   /**
-   * Stops waiting for the ends of commands. Pending calls that stop, remove or restart a container fail with ABORTED.
-   * Their commands have already received the signal, and commands that were to be stopped are not restarted.
+   * Stops waiting for containers to exit. Pending stop, remove and restart calls fail with ABORTED. Their
+   * containers have already been signaled, and those being stopped will not be restarted.
    */
   giveUp(): void {
     this.#givenUp.abort(new WeftError("ABORTED", "the daemon is shutting down"));
   }
 
-  /** Stops following the commands. They continue to run. */
+  /** Stops monitoring containers and leaves them running. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#timers.close();
     const ends = [...this.#ends];
     this.giveUp();
-    // Waits until the pending calls have recorded that a user stopped their commands.
+    // Wait for pending calls to record that the user stopped their containers.
     await Promise.all(ends.map((id) => this.#init.lock.run(id, async () => {})));
     this.#timers.cancelAll();
     for (const id of this.#ready.keys()) await this.#init.runner.clear(id);

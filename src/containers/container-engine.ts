@@ -1,12 +1,12 @@
 import { basename } from "node:path";
 import { type ContainerCreate, type ContainerSummary, containerLabel } from "../api/index.ts";
 
-/** Whether a network namespace is one of Podman's. Other engines with CNI name theirs otherwise. */
+/** Whether Podman owns a network namespace. Other CNI runtimes use different naming schemes. */
 export function isPodmans(netns: string): boolean {
   return basename(netns).startsWith("netns-");
 }
 
-/** Returns the engine that runs a container, or undefined for weft's own. Only Docker has its links handed over. */
+/** Returns a container's engine, or undefined for weft's runtime. Only Docker uses link handover. */
 export function engineOf(
   { Labels, Netns }: Pick<ContainerCreate, "Labels" | "Netns">,
   hasHandover: boolean,

@@ -11,7 +11,7 @@ import { type ContainerRecord, requireCommand, requireProcess } from "./containe
 import { environmentOf } from "./container-request.ts";
 import type { Checked } from "./health.ts";
 
-/** Translates an exec request for the OCI runtime. Throws NO_COMMAND, CONTAINER_NOT_RUNNING and INVALID_COMMAND. */
+/** Builds an OCI runtime exec call. Throws NO_COMMAND, CONTAINER_NOT_RUNNING or INVALID_COMMAND. */
 export function execCall(
   launcher: Pick<Launcher, "exec">,
   record: ContainerRecord,
@@ -28,7 +28,7 @@ export function execCall(
   });
 }
 
-/** Returns a function that runs health checks in a container of weft's own runtime. */
+/** Returns a function that runs health checks in a container on the built-in runtime. */
 export function checkRunner(
   launcher: Pick<Launcher, "exec">,
   id: Id,

@@ -36,7 +36,6 @@ import { imageWarnings, withImage } from "./image-defaults.ts";
 import { type HandoverOptions, OpenSandboxes } from "./open-sandboxes.ts";
 import { restoreContainers } from "./restore-containers.ts";
 
-/** The parts of a daemon that {@link ContainerManager} uses. */
 export interface ContainerManagerInit {
   readonly controller: Controller;
   readonly registry: ContainerRegistry;
@@ -49,26 +48,25 @@ export interface ContainerManagerInit {
   readonly random: Random;
   readonly config: ContainerDefaults;
   readonly emit: (event: NewEvent) => void;
-  /** Called for errors for which no caller waits. */
+  /** Receives background errors. */
   readonly onError: (what: string, error: unknown) => void;
 }
 
-/** Options of {@link ContainerManager.createSandbox}. */
 interface CreateOptions {
   readonly start: boolean;
   readonly handover?: HandoverOptions | undefined;
-  /** Set if an engine tells the labels later; see {@link ContainerManager.describe}. */
+  /** Set if the engine will report the labels later. See {@link ContainerManager.describe}. */
   readonly awaitsLabels?: boolean;
 }
 
-/** The operations on a daemon's containers. Operations on the same container run one after the other. */
+/** Implements the daemon's container operations, serialized per container. */
 export class ContainerManager implements ContainerOperations {
   readonly #init: ContainerManagerInit;
   readonly #openSandboxes: OpenSandboxes;
   readonly #networks: ContainerNetworks;
   readonly #lock = new KeyedLock();
   readonly #commands: CommandLifecycle;
-  /** The containers that are being created. They may have no record yet. */
+  /** Containers being created, which may not be in the registry yet. */
   readonly #drafts = new Map<Id, ContainerRecord>();
 
   constructor(init: ContainerManagerInit) {
@@ -91,21 +89,17 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  /** The open sandboxes. */
   get openSandboxes(): Pick<OpenSandboxes, "get" | "hasNamespace" | "ownerOf"> {
     return this.#openSandboxes;
   }
 
-  /** Returns the names of the containers that pass a test, also of stopped ones and of those that are being created. */
+  /** Returns the names of matching containers, including stopped ones and those being created. */
   namesOf(passes: (record: ContainerRecord) => boolean): readonly string[] {
     const all = [...this.#init.registry.all(), ...this.#drafts.values()];
     return [...new Set(all.filter(passes).map(({ name }) => name))].sort();
   }
 
-  /**
-   * Creates a container. With `start`, its command runs when this resolves. After an error, the container does not
-   * exist.
-   */
+  /** Creates a container and, with `start`, waits until it is running. Rolls back on failure. */
   async createContainer(
     request: ContainerCreate,
     { start, handover, awaitsLabels }: CreateOptions,
@@ -128,7 +122,7 @@ export class ContainerManager implements ContainerOperations {
         imageLabels: Object.keys(whole.Labels).filter((key) => !Object.hasOwn(request.Labels, key)),
       }),
       ...(awaitsLabels && { awaitsLabels }),
-      // Their names, because a network may be removed and created again while the sandbox is stopped.
+      // Refer to networks by name, since one may be recreated while the container is stopped.
       networks: initialNetworks(config).map((endpoint) => ({
         ...endpoint,
         Network: controller.network(endpoint.Network).name,
@@ -157,10 +151,7 @@ export class ContainerManager implements ContainerOperations {
     return { Id: id, Warnings };
   }
 
-  /**
-   * Starts the command. Does nothing if it is running. Throws CONTAINER_NOT_FOUND, NO_COMMAND, and the reason if the
-   * command cannot start.
-   */
+  /** Starts a container unless it's running. Throws CONTAINER_NOT_FOUND, NO_COMMAND or the start error. */
   startContainer(reference: string): Promise<void> {
     return this.#locked(reference, async (record) => {
       if (record.process !== undefined) return;
@@ -170,10 +161,7 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  /**
-   * Stops the command with its stop signal, and with SIGKILL after `timeout` seconds. Does nothing if it is not
-   * running.
-   */
+  /** Sends the stop signal, then SIGKILL after `timeout` seconds. A no-op if already stopped. */
   stopContainer(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
     return this.#locked(reference, async (record) => {
       if (!isActive(record)) return;
@@ -182,7 +170,7 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  /** Stops the command if it is running, and starts it. */
+  /** Stops the container if it is running, then starts it. */
   restartContainer(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
     return this.#locked(reference, async (record) => {
       requireCommand(record);
@@ -193,8 +181,8 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Sends the command a signal, even while {@link stopContainer} waits for its end. After SIGKILL or the container's stop
-   * signal, the command is not restarted. Throws CONTAINER_NOT_RUNNING and INVALID_SIGNAL.
+   * Sends a signal to the container, even while {@link stopContainer} is waiting for it to exit. SIGKILL or the
+   * container's stop signal also disables automatic restarts. Throws CONTAINER_NOT_RUNNING or INVALID_SIGNAL.
    */
   async killContainer(reference: string, { signal }: { readonly signal: string }): Promise<void> {
     const record = this.#init.registry.find(reference);
@@ -203,19 +191,19 @@ export class ContainerManager implements ContainerOperations {
     if (run === undefined) return this.#killNext(record.id, signal, stops);
     await run.kill(signal);
     this.#emit("kill", record, { signal });
-    const isEnding = this.#commands.isEnding(record.id); // the caller that stops the command decides what follows
+    const isEnding = this.#commands.isEnding(record.id); // if so, the stop call handles the exit
     if (stops && !isEnding) await this.#lock.run(record.id, () => this.#commands.keepStopped(record.id, run));
   }
 
   /**
-   * Removes a container. Unless `force` is true, throws CONTAINER_RUNNING if its command is running or another container
-   * uses its namespace.
+   * Removes a container. Without `force`, throws CONTAINER_RUNNING if it is running or another container shares
+   * its network namespace.
    */
   async removeContainer(reference: string, { force }: { readonly force: boolean }): Promise<void> {
     const { registry } = this.#init;
     const { id, name } = registry.find(reference);
     refuseShortId("container", reference, name);
-    if (force) await this.#commands.run(id)?.kill("SIGKILL"); // even while `stopContainer` waits for its end
+    if (force) await this.#commands.run(id)?.kill("SIGKILL"); // even during a pending `stopSandbox`
     await this.#lock.run(id, async () => {
       const record = registry.require(id);
       if (isActive(record) && !force) {
@@ -231,18 +219,18 @@ export class ContainerManager implements ContainerOperations {
         );
       const [guest] = this.#openSandboxes.guestsOf(id);
       if (guest !== undefined && !force) {
-        const user = registry.get(guest)?.name ?? shortId(guest); // it has no record before its command starts
+        const user = registry.get(guest)?.name ?? shortId(guest); // no record until it starts
         throw new WeftError(
           "CONTAINER_RUNNING",
           `cannot remove sandbox ${record.name}: sandbox ${user} uses its network: stop that sandbox first, or use force`,
         );
       }
       if (isActive(record)) await this.#commands.end(record, 0, { signal: "SIGKILL" });
-      if (registry.get(id) !== undefined) await this.#commands.drop(record); // with AutoRemove, end() removes it
+      if (registry.get(id) !== undefined) await this.#commands.drop(record); // AutoRemove may have removed it
     });
   }
 
-  /** Stops and removes all containers. Continues after errors, and throws them at the end. */
+  /** Stops and removes all containers, even if some fail, then throws any errors. */
   async removeAll(): Promise<void> {
     const outcomes = await Promise.allSettled(
       Array.from(this.#init.registry.all(), async ({ id }) => {
@@ -257,8 +245,8 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Resolves when the command has ended and will not be restarted, or at once if it is not running. Returns the exit
-   * code, or null if it is unknown.
+   * Waits until the container has exited with no restart pending, returning immediately if it is not running.
+   * Returns the exit code, or null if unknown.
    */
   async wait(reference: string, signal: AbortSignal): Promise<number | null> {
     let record = this.#init.registry.find(reference);
@@ -266,7 +254,7 @@ export class ContainerManager implements ContainerOperations {
     return record.ending?.code ?? null;
   }
 
-  /** Starts the command and resolves when this run has ended. Returns the exit code as {@link wait} does. */
+  /** Starts the container and waits for this run to exit. Returns the exit code like {@link wait}. */
   async run(reference: string, signal: AbortSignal): Promise<number | null> {
     const { ended } = await this.#locked(reference, async (record) => {
       requireCommand(record);
@@ -274,14 +262,14 @@ export class ContainerManager implements ContainerOperations {
         throw new WeftError("CONTAINER_RUNNING", `sandbox ${record.name} is already running`);
       await this.#commands.start({ ...record, restarts: 0 });
       this.#emit("start", record);
-      return { ended: this.#commands.next(record.id, signal) }; // must come before anybody can record the end
+      return { ended: this.#commands.next(record.id, signal) }; // subscribe before the exit can be recorded
     });
     return (await ended).ending?.code ?? null;
   }
 
   /**
-   * Prepares a container for a client that is about to attach. If its command was never started, creates the container,
-   * and the client starts the command. Throws CONTAINER_NOT_RUNNING and NO_COMMAND.
+   * Prepares a container for attach. If it has never run, creates the runtime container and leaves it to the
+   * client to start. Throws CONTAINER_NOT_RUNNING or NO_COMMAND.
    */
   attach(reference: string): Promise<ContainerRecord> {
     return this.#locked(reference, async (record) => {
@@ -299,7 +287,7 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  /** Gives an engine's container its name, labels and aliases. Throws CONTAINER_EXISTS and INVALID_NAME. */
+  /** Applies the name, labels and aliases reported by an engine. Throws CONTAINER_EXISTS, INVALID_NAME. */
   describe(reference: string, description: Description): Promise<void> {
     return this.#locked(reference, async (record) => {
       const { name = record.name } = description;
@@ -309,8 +297,8 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Disconnects a container from a network and returns the network's name. Throws ENDPOINT_NOT_FOUND if it is not
-   * connected, and INVALID_OPTION for the network `host`.
+   * Disconnects a container from a network and returns the network's name. Throws ENDPOINT_NOT_FOUND if it is
+   * not connected, and INVALID_OPTION for the network `host`.
    */
   disconnect(reference: string, networkReference: string): Promise<string> {
     return this.#locked(reference, async (record) => {
@@ -320,7 +308,7 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  /** Restores the containers of an earlier daemon. Follows running commands, and restarts or closes the others. */
+  /** Restores containers at daemon startup: monitors running ones, and restarts or closes the rest. */
   restore(): Promise<void> {
     const { registry, runner, onError } = this.#init;
     return restoreContainers({
@@ -335,19 +323,19 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Stops waiting for the ends of commands. Pending calls that stop, remove or restart a container fail with ABORTED.
-   * Their commands have already received the signal, and commands that were to be stopped are not restarted.
+   * Stops waiting for containers to exit. Pending stop, remove and restart calls fail with ABORTED. Their
+   * containers have already been signaled, and those being stopped will not be restarted.
    */
   giveUp(): void {
     this.#commands.giveUp();
   }
 
-  /** Stops following the commands. They continue to run. */
+  /** Stops monitoring containers and leaves them running. */
   close(): Promise<void> {
     return this.#commands.close();
   }
 
-  /** Sends a signal to a container whose command was not running. It may be starting now, or wait for a restart. */
+  /** Signals a container that had no process when checked. It may be starting or awaiting a restart. */
   #killNext(id: Id, signal: string, stops: boolean): Promise<void> {
     return this.#locked(id, async (record) => {
       const run = this.#commands.run(id);
@@ -382,7 +370,7 @@ export class ContainerManager implements ContainerOperations {
     }
   }
 
-  /** Runs `work` while no other operation changes the container. */
+  /** Runs `work` under the container's lock. */
   #locked<T>(reference: string, work: (record: ContainerRecord) => Promise<T>): Promise<T> {
     const { id } = this.#init.registry.find(reference);
     return this.#lock.run(id, () => work(this.#init.registry.require(id)));
@@ -397,15 +385,12 @@ export class ContainerManager implements ContainerOperations {
   }
 }
 
-/** Returns true if the command is running or will be restarted. */
+/** Whether the container is running or waiting to restart. */
 function isActive(record: ContainerRecord): boolean {
   return record.process !== undefined || record.restarting === true;
 }
 
-/**
- * Returns true if a signal means that the user wants to stop the command, so that the restart policy no longer applies.
- * Throws INVALID_SIGNAL.
- */
+/** Whether a signal counts as a manual stop, overriding the restart policy. Throws INVALID_SIGNAL. */
 function preventsRestart({ config }: ContainerRecord, signal: string): boolean {
   const stopping = ["SIGKILL", stopSignalOf({ config })].map(parseSignal);
   return stopping.includes(parseSignal(signal)) && config.RestartPolicy.Name !== "no";

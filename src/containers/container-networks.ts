@@ -7,32 +7,31 @@ import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";
 import { endpointOptions, type HandoverOptions, type OpenSandboxes } from "./open-sandboxes.ts";
 
-/** The facts that an engine tells weft about a container after the container is connected. */
+/** Container metadata that an engine reports after connecting. Omitted fields are left unchanged. */
 export interface Description {
-  /** Default: the present name. */
   readonly name?: string;
-  /** The name of its image. Default: the present one. */
+  /** The image name. */
   readonly image?: string | undefined;
-  /** Default: the present ones. */
   readonly labels?: Readonly<Record<string, string>>;
-  /** The keys of those `labels` that the image has chosen. */
+  /** The keys in `labels` that were inherited from the image. */
   readonly imageLabels?: readonly string[];
-  /** The host's ports that the engine publishes by itself. They count only with `labels`. */
+  /** Host ports published by the engine itself. Ignored unless `labels` is set. */
   readonly engineBindings?: readonly PortBinding[];
-  /** The names of all networks of the container, also the engine's own. They count only with `labels`. */
+  /** Names of all the container's networks, including the engine's. Ignored unless `labels` is set. */
   readonly networks?: readonly string[];
-  /** The name servers for names that weft does not know. Default: the present ones. */
+  /** Upstream DNS servers. */
   readonly dns?: readonly string[];
-  /** The addresses in the container's `--dns` and `--add-host`. Default: the present ones. */
+  /** The addresses from the container's `--dns` and `--add-host` options. */
   readonly machines?: readonly IpAddress[];
-  /** The ports to publish, if none of the container's networks publishes any yet. Default: the present ones. */
+  /** Ports to publish. Only valid while none of the container's networks publishes ports. */
   readonly ports?: readonly string[];
-  /** The container's additional names, by the name of the network. Other networks keep theirs. */
+  /** DNS aliases, keyed by network name. Networks not listed keep their aliases. */
   readonly aliases?: Readonly<Record<string, readonly string[]>>;
 }
 
 /**
- * Connects and disconnects containers, in their records and in the controller. The caller holds the container's lock.
+ * Connects and disconnects containers, updating both their records and the controller. The caller must hold
+ * the container's lock.
  */
 export class ContainerNetworks {
   readonly #controller: Controller;
@@ -46,8 +45,8 @@ export class ContainerNetworks {
   }
 
   /**
-   * Connects a container to another network and returns the network's name. Throws ENDPOINT_EXISTS, INVALID_OPTION, and
-   * the controller's errors.
+   * Connects a container to another network and returns the network's name. Throws ENDPOINT_EXISTS,
+   * INVALID_OPTION, and the controller's errors.
    */
   async connect(
     record: ContainerRecord,
@@ -63,7 +62,7 @@ export class ContainerNetworks {
     }
     const sandbox = this.#openSandboxes.get(record.id);
     const others = record.networks.filter(({ Network }) => Network !== network.name);
-    // When a host leaves its cluster, containers lose their endpoints on overlay networks, but not the record of them.
+    // After the host leaves a cluster, containers lose their overlay endpoints but still list the networks.
     const isConnected = sandbox?.endpoints().some(({ networkId }) => networkId === network.id) ?? true;
     if (isConnected && others.length < record.networks.length) {
       throw new WeftError(
@@ -92,7 +91,7 @@ export class ContainerNetworks {
     return network.name;
   }
 
-  /** Gives a container without a command what its engine says about it. Throws CONTAINER_EXISTS and INVALID_NAME. */
+  /** Applies engine-reported metadata to an external container. Throws CONTAINER_EXISTS, INVALID_NAME. */
   async describe(
     record: ContainerRecord,
     {
@@ -138,7 +137,7 @@ export class ContainerNetworks {
       if (machines !== undefined) await sandbox?.setMachines(machines);
       if (ports !== undefined) await sandbox?.setPorts(ports);
       await sandbox?.rename(name);
-      // The labels open the container. So weft has to know each of its ways out first.
+      // Setting the labels unblocks the container's traffic, so discover all its interfaces first.
       if (labels !== undefined && sandbox?.info().handover === true) await sandbox.followEngine();
       if (labels !== undefined)
         await sandbox?.setLabels(labelsByOrigin(labels, imageLabels), { engineBindings, engineNetworks });
@@ -151,8 +150,9 @@ export class ContainerNetworks {
   }
 
   /**
-   * Disconnects a container from a network and returns the network's name. The network may have been removed while the
-   * container was closed. Throws ENDPOINT_NOT_FOUND, NETWORK_NOT_FOUND, and INVALID_OPTION for the network `host`.
+   * Disconnects a container from a network and returns the network's name. The network may have been removed
+   * while the container was stopped. Throws ENDPOINT_NOT_FOUND, NETWORK_NOT_FOUND, or INVALID_OPTION for the
+   * `host` network.
    */
   async disconnect(record: ContainerRecord, networkReference: string): Promise<string> {
     const isRecorded = record.networks.some(({ Network }) => Network === networkReference);
@@ -172,10 +172,7 @@ export class ContainerNetworks {
     return name;
   }
 
-  /**
-   * Removes endpoints that are not in the container's record. The container has just been disconnected, or a crash
-   * interrupted a connection or disconnection.
-   */
+  /** Removes endpoints missing from the container's record, after a disconnect or a crash. */
   async removeUnrecorded(record: ContainerRecord): Promise<void> {
     for (const endpoint of this.#openSandboxes.get(record.id)?.endpoints() ?? []) {
       const { name } = this.#controller.network(endpoint.networkId);
@@ -183,7 +180,7 @@ export class ContainerNetworks {
     }
   }
 
-  /** Returns endpoints that belong to no container any more. A crash interrupted their deletion. */
+  /** Returns orphaned endpoints, left behind when a crash interrupted their deletion. */
   unjoined(): readonly { readonly endpoint: Endpoint; readonly network: string }[] {
     return this.#controller.networks().flatMap((network) =>
       network

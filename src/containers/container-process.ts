@@ -1,8 +1,8 @@
 import { readdirSync, readlinkSync, statSync } from "node:fs";
 
 /**
- * Returns a process of each container, by the inode of its network namespace. So weft finds the files and the cgroup of a container
- * of any engine. A process that has only entered the namespace, as by `nsenter -n`, does not count.
+ * Maps each container's network namespace inode to one of its PIDs, which locates its files and cgroup
+ * regardless of engine. Ignores processes that entered only the network namespace, as with `nsenter -n`.
  */
 export function containerProcesses(): ReadonlyMap<number, number> {
   const ownMounts = readlinkSync("/proc/self/ns/mnt");
@@ -16,7 +16,7 @@ export function containerProcesses(): ReadonlyMap<number, number> {
       const { ino } = statSync(`/proc/${pid}/ns/net`);
       if (!processes.has(ino) && readlinkSync(`/proc/${pid}/ns/mnt`) !== ownMounts) processes.set(ino, pid);
     } catch {
-      // The process has ended.
+      // The process has exited.
     }
   }
   return processes;

@@ -5,63 +5,62 @@ import { WeftError } from "../core/index.ts";
 import type { ProcessIdentity } from "../runtime/index.ts";
 import { arrayOf, IdText, recordOf, withoutLimits } from "../store/index.ts";
 
-/** The end of a command. */
+/** How and when a container exited. */
 const Ending = recordOf({
-  /** 128 + n for signal n. Null if it is unknown. */
+  /** The exit code: 128 + n for signal n, or null if unknown. */
   code: z.number().nullable(),
-  /** ms since 1970. */
+  /** Unix time in ms. */
   at: z.number(),
-  /** Why the command could not start. Otherwise empty. */
+  /** The error message if the container failed to start, otherwise empty. */
   error: z.string(),
 });
 export type Ending = z.infer<typeof Ending>;
 
-/** The schema is here and not in src/runtime, because the command line loads that folder and starts sooner without zod. */
+/** Defined here because the CLI imports src/runtime and starts faster without zod. */
 const StoredProcess: z.ZodType<ProcessIdentity> = recordOf({
   pid: z.number(),
   startTicks: z.number(),
   bootId: z.string(),
 });
 
-/** A running command. */
 const RunningProcess = recordOf({
   identity: StoredProcess,
-  /** ms since 1970. */
+  /** Unix time in ms. */
   startedAt: z.number(),
 });
 export type RunningProcess = z.infer<typeof RunningProcess>;
 
 /**
- * The daemon's record of a container: its configuration, and the state of its command. The controller has a sandbox
- * with the same id, which holds the network namespace and the endpoints. It exists only while the container is open,
- * that is, while its command runs. A container without a command is always open.
+ * A container's stored configuration and process state. Its network namespace and endpoints belong to the
+ * controller's sandbox with the same ID, which exists only while the container is "open" (running or
+ * restarting). A container without a command is always open.
  */
 export const ContainerRecord = recordOf({
   id: IdText,
   name: z.string(),
-  /** ms since 1970. */
+  /** Unix time in ms. */
   created: z.number(),
-  /** The daemon's configuration can give it values that a request cannot have, such as a very small size of logs. */
+  /** Request limits don't apply, because daemon defaults may violate them, such as a tiny log size. */
   config: withoutLimits(ContainerCreate),
-  /** The id of its image. `config` has the image's defaults already. */
+  /** The image ID. The image's defaults are already merged into `config`. */
   image: IdText.optional(),
-  /** What an engine calls the image of its container. It is only for people. */
+  /** The image name reported by an external engine. For display only. */
   engineImage: z.string().optional(),
-  /** The keys of the labels that its image has chosen. Policies trust only the other labels. */
+  /** Keys of the labels inherited from the image. Policies don't trust these labels. */
   imageLabels: arrayOf(z.string()).optional(),
-  /** Set while the container's engine has not told its labels. */
+  /** Set until the container's engine reports its labels. */
   awaitsLabels: z.literal(true).optional(),
-  /** The networks of the container when it is open. Connecting and disconnecting change them. */
+  /** The networks to attach while the container runs. Updated by connect and disconnect. */
   networks: arrayOf(withoutLimits(EndpointConfig)),
   process: RunningProcess.optional(),
   ending: Ending.optional(),
-  /** When the command was last started, in ms since 1970. */
+  /** The last start time (Unix time in ms). */
   startedAt: z.number().optional(),
-  /** The number of automatic restarts since a user started the command. */
+  /** The number of automatic restarts since the last manual start. */
   restarts: z.number(),
-  /** True if a user stopped the command, or sent it a signal to do so. It is then not restarted. */
+  /** True if the user stopped or killed the container, which disables automatic restarts. */
   stopped: z.boolean(),
-  /** True if the command has ended and will be restarted. */
+  /** True if the container has exited and is waiting to restart. */
   restarting: z.boolean().optional(),
   /** The delay before the last restart, in ms. */
   lastDelayMs: z.number().optional(),
@@ -73,7 +72,7 @@ export function isOpen(record: ContainerRecord): boolean {
   return record.process !== undefined || record.restarting === true || record.config.Command === undefined;
 }
 
-/** Returns a container's labels by who has chosen them. `imageLabels` are keys. */
+/** Splits labels into user-supplied and image-inherited. `imageLabels` lists the inherited keys. */
 export function labelsByOrigin(
   labels: Readonly<Record<string, string>>,
   imageLabels: readonly string[] = [],
@@ -83,7 +82,7 @@ export function labelsByOrigin(
   return { given: those(false), ofImage: those(true) };
 }
 
-/** Returns the signal that stops a container's command. */
+/** Returns a container's stop signal, SIGTERM by default. */
 export function stopSignalOf({ config }: Pick<ContainerRecord, "config">): string {
   return config.StopSignal ?? "SIGTERM";
 }
@@ -101,13 +100,13 @@ export function requireCommand({ config, name }: ContainerRecord): void {
     throw new WeftError("NO_COMMAND", `sandbox ${name} has no command to start`);
 }
 
-/** Returns the process of a running command. Throws CONTAINER_NOT_RUNNING. */
+/** Returns a running container's process. Throws CONTAINER_NOT_RUNNING. */
 export function requireProcess({ name, process }: ContainerRecord): ProcessIdentity {
   if (process !== undefined) return process.identity;
   throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} is not running`);
 }
 
-/** Throws CONTAINER_NOT_RUNNING if the command has ended, so that a client cannot attach. The message is Docker's. */
+/** Throws CONTAINER_NOT_RUNNING, with Docker's message, if the container has exited or is restarting. */
 export function refuseEnded({ name, process, restarting, ending }: ContainerRecord): void {
   if (process !== undefined || (ending === undefined && restarting !== true)) return;
   const words = restarting === true ? "is restarting, wait until it is running" : "is not running";

@@ -13,22 +13,21 @@ import { readRecord } from "../store/index.ts";
 import { ContainerRecord, isOpen } from "./container-record.ts";
 
 /**
- * The records of containers, in memory and in the daemon's folder of the store, with an index of their names. Readers
- * see durable records, and records that {@link note} has changed. The caller makes sure that there is only one change of
- * a container at a time.
+ * Container records, cached in memory, persisted in the store and indexed by name. Reads return committed
+ * records plus any changes made with {@link note}. Callers must serialize changes to each container.
  */
 export class ContainerRegistry {
   readonly #own: OwnRecords;
   readonly #records = new Map<Id, ContainerRecord>();
-  /** Containers whose last {@link note} is not written yet. */
+  /** Containers with in-memory changes that aren't persisted yet. */
   readonly #unwritten = new Set<Id>();
-  /** A name is taken as soon as the creation begins. */
+  /** Names are reserved as soon as creation starts. */
   readonly #names = new Map<string, Id>();
   readonly #adviceFor: (reference: string) => string | undefined;
 
   /**
-   * Reads the records from the store. `adviceFor` says what else an unknown name may mean. Throws STORE for a record that does not fit
-   * the schema.
+   * Loads the records from the store. `adviceFor` supplies a hint for not-found errors. Throws STORE if a
+   * record fails schema validation.
    */
   constructor(own: OwnRecords, adviceFor: (reference: string) => string | undefined = () => undefined) {
     this.#own = own;
@@ -54,7 +53,7 @@ export class ContainerRegistry {
     );
   }
 
-  /** Returns the addresses that closed containers have named. They ask for them when they open. */
+  /** Returns the static IPs of stopped containers, which will need them again when they start. */
   addressesOfClosed(): readonly IpAddress[] {
     const closed = [...this.#records.values()].filter((record) => !isOpen(record));
     return closed
@@ -72,9 +71,7 @@ export class ContainerRegistry {
     return this.#records.get(id);
   }
 
-  /**
-   * Finds a container by its id, its name, or a unique beginning of its id. Throws CONTAINER_NOT_FOUND and AMBIGUOUS_ID.
-   */
+  /** Finds a container by ID, name or unique ID prefix. Throws CONTAINER_NOT_FOUND or AMBIGUOUS_ID. */
   find(reference: string): ContainerRecord {
     const id = this.#names.get(reference) ?? findByPrefix(this.#records.keys(), reference);
     const record = id === undefined ? undefined : this.#records.get(id);
@@ -83,7 +80,7 @@ export class ContainerRegistry {
     throw new WeftError("CONTAINER_NOT_FOUND", `no such sandbox: ${reference}${advice ? `; ${advice}` : ""}`);
   }
 
-  /** Returns the record of a container that existed before. Throws CONTAINER_NOT_FOUND if it has been removed since. */
+  /** Returns a known container's current record. Throws CONTAINER_NOT_FOUND if it has been removed. */
   require(id: Id): ContainerRecord {
     return this.#records.get(id) ?? this.find(id);
   }
@@ -92,7 +89,7 @@ export class ContainerRegistry {
     return sameName(this.#names.keys(), name) !== undefined;
   }
 
-  /** Returns a random name such as `brisk_tweed` that is not taken. Appends a number if necessary. */
+  /** Generates an unused random name such as `brisk_tweed`, appending a number if necessary. */
   freeName(random: Random): string {
     const [a = 0, b = 0, c = 0, d = 0] = random.bytes(4);
     const pick = (words: readonly string[], value: number) => words[value % words.length] ?? "weft";
@@ -120,14 +117,14 @@ export class ContainerRegistry {
     if (this.#names.get(name) === id) this.#names.delete(name);
   }
 
-  /** Writes a record. Readers see it once it is durable. */
+  /** Writes a record. It becomes visible once committed. */
   async put(record: ContainerRecord): Promise<void> {
     await this.#own.transact((transaction) => transaction.put(record.id, record));
     this.#records.set(record.id, record);
     this.#unwritten.delete(record.id);
   }
 
-  /** Removes a record and releases its name. Readers no longer see the record once this is durable. */
+  /** Deletes a record and releases its name. Takes effect once committed. */
   async delete({ id, name }: ContainerRecord): Promise<void> {
     await this.#own.transact((transaction) => transaction.delete(id));
     this.#records.delete(id);
@@ -135,23 +132,20 @@ export class ContainerRegistry {
     this.unclaim(name, id);
   }
 
-  /**
-   * Changes a record in memory only, for a change that has already happened and cannot be refused. Call {@link write}
-   * afterwards.
-   */
+  /** Updates a record in memory only, for a change that already happened. Follow with {@link write}. */
   note(record: ContainerRecord): void {
     this.#records.set(record.id, record);
     this.#unwritten.add(record.id);
   }
 
-  /** Removes a record in memory only, and releases its name. Call {@link write} afterwards. */
+  /** Deletes a record in memory only and releases its name. Follow with {@link write}. */
   noteGone({ id, name }: ContainerRecord): void {
     this.#records.delete(id);
     this.#unwritten.add(id);
     this.unclaim(name, id);
   }
 
-  /** Writes the last change of {@link note} or {@link noteGone}. Does nothing if it is written already. */
+  /** Persists any pending change from {@link note} or {@link noteGone}. */
   async write(id: Id): Promise<void> {
     if (!this.#unwritten.has(id)) return;
     const record = this.#records.get(id);

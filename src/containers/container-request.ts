@@ -20,7 +20,7 @@ import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
 const defaultLogBytes = 10 * 1024 * 1024;
 const defaultLogFiles = 3;
 
-/** The keys of the daemon's configuration that count where a request says nothing. */
+/** Daemon config options that provide defaults for container requests. */
 export interface ContainerDefaults {
   readonly dns: readonly string[];
   readonly "dns-search": readonly string[];
@@ -28,7 +28,7 @@ export interface ContainerDefaults {
   readonly "log-opts": { readonly "max-size"?: string | undefined; readonly "max-file"?: string | undefined };
 }
 
-/** Returns the request with the configuration's values for missing fields. */
+/** Fills in a request's unset fields from the daemon config. */
 export function withDefaults(request: ContainerCreate, config: ContainerDefaults): ContainerCreate {
   const or = (own: readonly string[], fallback: readonly string[]) =>
     own.length > 0 ? [...own] : [...fallback];
@@ -50,12 +50,12 @@ function numberOf(text: string | undefined): number | undefined {
   return text === undefined ? undefined : Number(text);
 }
 
-/** The network of a sandbox: its own, the host's, none except loopback, or that of another sandbox. */
+/** A container's network stack: its own, the host's, loopback only, or another container's. */
 export type NetworkMode =
   | { readonly mode: "own" | "host" | "none" }
   | { readonly mode: "shared"; readonly container: string };
 
-/** Parses `host`, `none`, `container:NAME` or an empty text. Throws INVALID_OPTION. */
+/** Parses `host`, `none`, `container:NAME` or an empty string. Throws INVALID_OPTION. */
 export function parseNetworkMode(text: string): NetworkMode {
   if (text === "") return { mode: "own" };
   if (text === "host" || text === "none") return { mode: text };
@@ -67,7 +67,7 @@ export function parseNetworkMode(text: string): NetworkMode {
   );
 }
 
-/** The network of a sandbox that names none. */
+/** Used when a container specifies no network. */
 const defaultNetwork = "bridge";
 
 /** Returns the networks of a new container. Throws INVALID_OPTION for an invalid network mode. */
@@ -79,8 +79,8 @@ export function initialNetworks({ NetworkMode, Networks }: ContainerCreate): rea
 }
 
 /**
- * Checks everything about a request that does not depend on the host. Throws INVALID_COMMAND, INVALID_CAPABILITY,
- * INVALID_OPTION and INVALID_SIGNAL.
+ * Runs all request validation that doesn't depend on the host. Throws INVALID_COMMAND, INVALID_CAPABILITY,
+ * INVALID_OPTION or INVALID_SIGNAL.
  */
 export function checkRequest(record: Pick<ContainerRecord, "config" | "id">): void {
   checkCombination(record.config);
@@ -111,19 +111,19 @@ export function checkRequest(record: Pick<ContainerRecord, "config" | "id">): vo
   checkContainer((sandbox) => containerInit(record, Command, sandbox, { attached: false }));
 }
 
-/** Whether later mounts below a bind reach the other side (mount_namespaces(7)). */
+/** Bind mount propagation modes (mount_namespaces(7)). */
 const propagations = ["private", "rprivate", "slave", "rslave", "shared", "rshared"];
-/** An engine gives the files a label of SELinux for these options. weft's own containers have no such label. */
+/** SELinux relabeling options. The built-in runtime doesn't label containers, so it ignores them. */
 const relabelling = ["z", "Z"];
 
-/** Throws INVALID_OPTION and INVALID_NAME. */
+/** Validates mounts and devices. Throws INVALID_OPTION or INVALID_NAME. */
 function checkMounts({ Mounts, Devices = [] }: CommandConfig): void {
   const refuse = (why: string) => {
     throw new WeftError("INVALID_OPTION", why);
   };
   const targets = Mounts.map(({ Target }) => resolve("/", Target));
   const twice = targets.find((target, at) => targets.indexOf(target) !== at);
-  if (twice !== undefined) refuse(`duplicate mount point: ${twice}`); // Docker's words
+  if (twice !== undefined) refuse(`duplicate mount point: ${twice}`); // as in Docker
   for (const { Type, Source, Target, Options, Volume } of Mounts) {
     if (Type === "volume" && Source !== "") checkVolume({ Name: Source, Options: Volume?.Options ?? {} });
     else if (Volume !== undefined)
@@ -142,7 +142,7 @@ function checkMounts({ Mounts, Devices = [] }: CommandConfig): void {
     refuse(`invalid device ${JSON.stringify(relative)}: it should be an absolute path`);
 }
 
-/** Throws INVALID_OPTION if options contradict each other. */
+/** Throws INVALID_OPTION for conflicting options. */
 function checkCombination(config: ContainerCreate): void {
   const { NetworkMode, Networks, Netns, Command, AutoRemove, RestartPolicy } = config;
   const words = [
@@ -167,10 +167,7 @@ function checkCombination(config: ContainerCreate): void {
   if (typeof words === "string") throw new WeftError("INVALID_OPTION", words);
 }
 
-/**
- * Returns an error message, in Docker's words, if a container that uses the namespace of another one has network
- * settings of its own. Otherwise returns undefined.
- */
+/** Returns Docker's error message if any network settings conflict with `container:` network mode. */
 function sharedNamespaceConflict({
   Hostname,
   Dns,
@@ -196,7 +193,7 @@ function sharedNamespaceConflict({
     : `sysctl ${JSON.stringify(sysctl)} not allowed in the network namespace of another sandbox`;
 }
 
-/** Returns the kind of namespaces that a container gets if it does not use those of another one. */
+/** Returns the namespaces that a container gets when it isn't sharing another container's. */
 export function namespacesOf({ NetworkMode, Netns, Command }: ContainerCreate): SandboxNamespaces {
   const hostNetns = parseNetworkMode(NetworkMode).mode === "host";
   const isNew = !hostNetns && Netns === "";
@@ -207,8 +204,8 @@ export function namespacesOf({ NetworkMode, Netns, Command }: ContainerCreate): 
 }
 
 /**
- * Checks the capabilities of a container that uses the namespaces of `owner`, which may be the container itself. Returns
- * a warning if some have no effect there. Throws INVALID_CAPABILITY.
+ * Validates a container's capabilities against the namespaces of `owner`, which may be the container itself.
+ * Returns a warning if any would have no effect. Throws INVALID_CAPABILITY.
  */
 export function checkCapabilities({ Command }: ContainerCreate, owner: ContainerCreate): string[] {
   if (Command === undefined) return [];
@@ -224,14 +221,14 @@ function privilegesOf({ CapAdd, CapDrop, Privileged }: CommandConfig): Privilege
   return { capabilities: { add: CapAdd, drop: CapDrop }, privileged: Privileged };
 }
 
-/** Returns warnings about options that do not have the full effect that a user may expect. */
+/** Returns warnings about options that may not behave as the user expects. */
 export function warningsFor(config: ContainerCreate, networks: readonly Network[]): string[] {
   const etc = config.Command?.Mounts.find(
     ({ Type, Target }) => Type === "bind" && resolve(Target) === "/etc",
   );
   return [
     ...discardedPorts(config, networks),
-    // The kernel removes a mount when the file below it is replaced.
+    // The kernel detaches a mount when its mount point file is replaced.
     ...(etc === undefined
       ? []
       : [
@@ -240,7 +237,7 @@ export function warningsFor(config: ContainerCreate, networks: readonly Network[
   ];
 }
 
-/** Returns a warning, in Docker's words, if no network of a new container can publish its ports. */
+/** Returns a Docker-style warning if none of a new container's networks can publish its ports. */
 function discardedPorts(
   { Ports, PublishAllPorts, NetworkMode }: ContainerCreate,
   networks: readonly Network[],
@@ -257,8 +254,8 @@ function discardedPorts(
 }
 
 /**
- * Returns the launcher's input for a sandbox's command. With `attached`, a client is connected from the start, and the
- * command's input ends with the client's. Otherwise, and for a terminal, the input continues when a client leaves.
+ * Builds the launcher's config for a container. With `attached`, a client is connected from the start, and
+ * stdin closes when the client's does. Otherwise, or with a TTY, stdin stays open after a client detaches.
  */
 export function containerInit(
   { id, config }: Pick<ContainerRecord, "id" | "config">,
@@ -270,7 +267,7 @@ export function containerInit(
   }: { readonly attached: boolean; readonly volumeFolders?: ReadonlyMap<string, string> },
 ): ContainerInit {
   const {
-    Image: _, // the record has the image's id
+    Image: _, // the record has the image ID
     Entrypoint = [],
     Devices = [],
     SecurityOpt,
@@ -293,7 +290,7 @@ export function containerInit(
     OpenStdin,
     ...unused
   } = command;
-  unused satisfies Record<string, never>; // the compiler reports a new field of the request here
+  unused satisfies Record<string, never>; // compile error if a new request field is unhandled
   const { MaxSize = 0, MaxFile = 1 } = config.LogConfig;
   const securityOption = (prefix: string) =>
     SecurityOpt.findLast((text) => text.startsWith(prefix))?.slice(prefix.length);
@@ -330,7 +327,7 @@ export function containerInit(
   };
 }
 
-/** Any path that leads to `/` gets the copy in which the secrets of weft and of the engines are hidden. */
+/** Any path resolving to `/` gets a copy of the host root that masks weft's and engines' secrets. */
 function isCopyOfHost(rootfs: string): boolean {
   return rootfs === "" || (existsSync(rootfs) && realpathSync(rootfs) === "/");
 }

@@ -1,13 +1,13 @@
 import type { Clock, Id } from "../core/index.ts";
 
-/** Runs one delayed task for each container. A new task replaces the pending one. */
+/** Keeps at most one delayed task per container. A new task replaces the pending one. */
 export class ContainerTimers {
   readonly #clock: Pick<Clock, "sleep">;
   readonly #onError: (error: unknown) => void;
   readonly #pending = new Map<Id, AbortController>();
   #closed = false;
 
-  /** `onError` gets the errors of tasks. */
+  /** `onError` receives errors thrown by tasks. */
   constructor(clock: Pick<Clock, "sleep">, onError: (error: unknown) => void) {
     this.#clock = clock;
     this.#onError = onError;
@@ -18,7 +18,7 @@ export class ContainerTimers {
     return this.#pending.has(id);
   }
 
-  /** Runs `work` after `delayMs`, in ms. Replaces the container's pending task. Does nothing after {@link close}. */
+  /** Runs `work` after `delayMs`, replacing any pending task. A no-op after {@link close}. */
   set(id: Id, delayMs: number, work: () => Promise<void>): void {
     this.cancel(id);
     if (this.#closed) return;
@@ -29,7 +29,7 @@ export class ContainerTimers {
         if (this.#pending.get(id) === pending) this.#pending.delete(id);
         await work().catch(this.#onError);
       },
-      () => {}, // cancelled
+      () => {}, // canceled
     );
   }
 
@@ -38,12 +38,11 @@ export class ContainerTimers {
     this.#pending.delete(id);
   }
 
-  /** Accepts no more tasks. Pending tasks still run. */
+  /** Stops accepting tasks. Pending tasks still run. */
   close(): void {
     this.#closed = true;
   }
 
-  /** Cancels all pending tasks. */
   cancelAll(): void {
     for (const id of [...this.#pending.keys()]) this.cancel(id);
   }

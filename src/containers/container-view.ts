@@ -13,24 +13,23 @@ import type { PortBinding } from "../ports/index.ts";
 import { engineOf } from "./container-engine.ts";
 import type { ContainerRecord } from "./container-record.ts";
 
-/** A container's record with its sandbox in the controller, which is undefined while the container is closed. */
+/** A container's record and its sandbox, which is undefined while the container is stopped. */
 export interface ContainerDetails {
   readonly record: ContainerRecord;
   readonly model: ModelSandbox | undefined;
-  /** False if the container uses the namespace of another one that was removed. */
+  /** False if the container shares the namespace of another container that has been removed. */
   readonly hasNamespace: boolean;
   readonly health?: ContainerState["Health"];
   readonly networkName: (id: string) => string;
 }
 
-/** Returns the state of a container. */
 export function statusOf({ process, restarting, ending }: ContainerRecord): ContainerStatus {
   if (process !== undefined) return "running";
   if (restarting === true) return "restarting";
   return ending === undefined ? "created" : "exited";
 }
 
-/** Returns the description of a container. */
+/** Builds the inspect response for a container. */
 export function containerView(
   { record, model, health, networkName }: ContainerDetails,
   logPath: string,
@@ -68,7 +67,7 @@ function stateView(record: ContainerRecord): ContainerState {
   };
 }
 
-/** Returns the description of an endpoint of a container. */
+/** Builds the API representation of a container's endpoint. */
 export function endpointView(endpoint: EndpointRecord, container: ContainerRecord): ContainerEndpoint {
   const { join } = endpoint;
   const gateways = join?.answer?.gateways ?? [];
@@ -109,7 +108,7 @@ function portsView(bindings: readonly PortBinding[]): Container["Ports"] {
   return ports;
 }
 
-/** Returns the entry of a container in a list. `now` is in ms since 1970. */
+/** Builds a container's list entry. `now` is Unix time in ms. */
 export function summaryView(details: ContainerDetails, now: number): ContainerSummary {
   const { record, model, networkName } = details;
   const endpoints = model?.endpoints().map((endpoint) => endpoint.record()) ?? [];
@@ -148,7 +147,10 @@ function statusText({ record, hasNamespace, health }: ContainerDetails, now: num
   return record.restarting === true ? `Restarting (${code}) ${ago}` : `Exited (${code}) ${ago}`;
 }
 
-/** Formats ports as `docker ps` does: `0.0.0.0:8080->80/tcp, [::]:8080->80/tcp`. Consecutive ports become one range. */
+/**
+ * Formats ports as `docker ps` does: `0.0.0.0:8080->80/tcp, [::]:8080->80/tcp`. Consecutive ports become one
+ * range.
+ */
 function portsText(bindings: readonly PortBinding[]): string {
   const ordered = bindings.toSorted(
     (a, b) =>
@@ -181,16 +183,19 @@ function rowText(first: PortBinding, last: PortBinding): string {
   return `${host}:${range(first.hostPort, last.hostPort)}->${range(first.port, last.port)}/${first.protocol}`;
 }
 
-/** The clock ticks per second in /proc: USER_HZ, which is 100 on all supported architectures (proc_pid_stat(5)). */
+/**
+ * The clock ticks per second in /proc: USER_HZ, which is 100 on all supported architectures
+ * (proc_pid_stat(5)).
+ */
 const ticksPerSecond = 100;
 
-/** Returns the description of a process for `weft top`, or undefined if it has ended. */
+/** Returns a process's row for `weft top`, or undefined if it has exited. */
 export function processView(pid: number): ContainerProcess | undefined {
   try {
     const [stat, status, words] = ["stat", "status", "cmdline"].map((name) =>
       readFileSync(`/proc/${pid}/${name}`, "utf8"),
-    ) as [string, string, string]; // one text for each name
-    // The fields from number 3 on. Field 2 is the program's name in parentheses, which may contain any character.
+    ) as [string, string, string]; // one string per file
+    // Start at field 3. Field 2 is the parenthesized process name, which may contain any character.
     const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
     const numberOf = (key: string) => Number(new RegExp(`^${key}:\\s*(\\d+)`, "m").exec(status)?.[1] ?? 0);
     const name = stat.slice(stat.indexOf("(") + 1, stat.lastIndexOf(")"));
@@ -203,11 +208,11 @@ export function processView(pid: number): ContainerProcess | undefined {
       Command: words === "" ? `[${name}]` : words.replaceAll("\0", " ").trimEnd(),
     };
   } catch {
-    return undefined; // the process has ended
+    return undefined; // the process exited
   }
 }
 
-/** Returns an endpoint's address of a family with its prefix length. Empty if there is none. */
+/** Returns an endpoint's IPv4 or IPv6 address in CIDR notation, or "" if it has none. */
 export function addressOf(record: EndpointRecord, family: 4 | 6): string {
   return (
     record.addresses.map(({ address }) => address).find((one) => familyOf(addressPart(one)) === family) ?? ""

@@ -2,13 +2,13 @@ import { throwAll } from "../core/index.ts";
 import type { CommandRunner } from "./command-lifecycle.ts";
 import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
 
-/** The longest time between a command's stop signal and SIGKILL, in seconds. systemd/weft.service gives the daemon 90 for all its work. */
+/** Maximum grace period before SIGKILL. systemd/weft.service allows 90 s for the whole shutdown. */
 const longestGrace = 60;
 
 /**
- * Ends all commands at the same time, because the host shuts down. An init would wait long for them: its SIGTERM has no effect on a first
- * process without a handler. No record changes, so the restart policies start the commands again after the boot. Continues after errors,
- * and throws them at the end.
+ * Stops all containers concurrently at host shutdown. Left to the init system this would be slow, because a
+ * container's PID 1 ignores SIGTERM unless it has a handler. Records are not updated, so restart policies
+ * bring the containers back after the reboot. Errors are collected and thrown at the end.
  */
 export async function endCommands(
   records: Iterable<ContainerRecord>,

@@ -7,7 +7,7 @@ import { Health, wholeCheck } from "./health.ts";
 
 type Status = NonNullable<ContainerState["Health"]>;
 
-/** Runs the health checks of containers. As with Docker, the result is only shown: an unhealthy container goes on. */
+/** Runs container health checks. As in Docker, an unhealthy container is reported but not stopped. */
 export class HealthWatch {
   readonly #launcher: Pick<Launcher, "exec">;
   readonly #clock: Clock;
@@ -18,16 +18,16 @@ export class HealthWatch {
     this.#clock = clock;
   }
 
-  /** Returns how a container is. Undefined unless it runs and has a check. */
+  /** Returns a container's health status, or undefined if it isn't running or has no health check. */
   statusOf(id: Id): Status | undefined {
     return this.#watches.get(id)?.status;
   }
 
-  /** Checks a running command until it ends. */
+  /** Runs a container's health check until it exits. */
   watch({ id, config }: ContainerRecord, run: Container): void {
     const check = wholeCheck(config.Health);
     if (check === undefined) return;
-    const watch = { status: { Status: "starting", Message: "" } as Status, end: new AbortController() }; // it changes later
+    const watch = { status: { Status: "starting", Message: "" } as Status, end: new AbortController() }; // mutated later
     this.#watches.set(id, watch);
     const end = () => {
       watch.end.abort();
@@ -45,10 +45,10 @@ export class HealthWatch {
         watch.status = { Status: "healthy", Message: "" };
       }
     };
-    follow().catch(() => {}); // only the end of the watch ends it
+    follow().catch(() => {}); // only rejects when aborted
   }
 
-  /** Ends all checks. */
+  /** Stops all health checks. */
   close(): void {
     for (const { end } of this.#watches.values()) end.abort();
   }

@@ -2,17 +2,17 @@ import { stripVTControlCharacters } from "node:util";
 import type { HealthCheck } from "../api/index.ts";
 import { type Clock, compact, messageOf, unprintable } from "../core/index.ts";
 
-/** A health check with all its fields. A `StartInterval` of 0 selects the default backoff. */
+/** A health check with defaults applied. A `StartInterval` of 0 selects the default backoff. */
 export type WholeCheck = { readonly [Field in keyof HealthCheck]-?: NonNullable<HealthCheck[Field]> };
 
-/** Returns a check in which the image and the defaults give what a user has left out. Undefined if there is nothing to run. */
+/** Merges the user's health check over the image's and the defaults. Undefined if there is none. */
 export function wholeCheck(own: HealthCheck = {}, ofImage: HealthCheck = {}): WholeCheck | undefined {
   const defaults = { Args: [], Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0, StartInterval: 0 };
   const check = { ...defaults, ...compact(ofImage), ...compact(own) };
   return check.Args.length === 0 ? undefined : check;
 }
 
-/** A running container in which a check can run. */
+/** A running container that health checks can execute in. */
 export interface Checked {
   /** Runs one check and passes its stdout and stderr to `onOutput`. Settles as runCheck() does. */
   exec(
@@ -22,12 +22,12 @@ export interface Checked {
   ): Promise<number | null>;
 }
 
-/** Fast starters get traffic early, and slow ones are not slowed further by checks. */
+/** Startup check backoff: fast containers get traffic early, and slow ones aren't hammered. */
 const startBackoff = { firstMs: 500, factor: 1.5, maxMs: 5000 };
-/** How much of the end of a failed check's output is reported. It has to fit into a task's status message. */
+/** How much trailing output to report for a failed check. Must fit in a task's status message. */
 const maxOutputBytes = 300;
 
-/** The health check of one running container. All methods reject when `signal` fires. */
+/** Runs one container's health check. All methods reject when `signal` is aborted. */
 export class Health {
   readonly #container: Checked;
   readonly #check: WholeCheck;
@@ -39,7 +39,7 @@ export class Health {
     this.#clock = clock;
   }
 
-  /** Waits for the first success. Returns the reason if the start period and all retries have passed without one. */
+  /** Waits for the first success. Returns the failure reason if the start period and retries run out. */
   async untilHealthy(signal: AbortSignal): Promise<string | undefined> {
     const { StartPeriod, Interval, Retries } = this.#check;
     const periodEnd = this.#clock.monotonic() + StartPeriod * 1000;
@@ -54,7 +54,7 @@ export class Health {
     }
   }
 
-  /** Waits until the check has failed too often in a row, and returns the last reason. */
+  /** Waits for `Retries` consecutive failures and returns the last failure reason. */
   async untilUnhealthy(signal: AbortSignal): Promise<string> {
     for (let failures = 0; ; ) {
       await this.#clock.sleep(this.#check.Interval * 1000, signal);
@@ -64,7 +64,7 @@ export class Health {
     }
   }
 
-  /** Waits for the next success of a container that is unhealthy. */
+  /** Waits until an unhealthy container passes a check. */
   async untilRecovered(signal: AbortSignal): Promise<void> {
     do await this.#clock.sleep(this.#check.Interval * 1000, signal);
     while ((await this.#failure(signal)) !== undefined);
@@ -82,7 +82,7 @@ export class Health {
     };
     this.#clock.sleep(Timeout * 1000, over.signal).then(end, end);
     try {
-      // Waits for the cleanup even after a timeout, so checks never overlap.
+      // Wait for cleanup even after a timeout, so that checks never overlap.
       const failure = await this.#container.exec(Args, over.signal, keepTail).then(
         (status) => (status === 0 ? undefined : `exited with code ${status ?? "unknown"}`),
         (error: unknown) =>
@@ -99,7 +99,10 @@ export class Health {
   }
 }
 
-/** Returns the delay after a failed startup check. As in Docker, `StartInterval` applies only during the start period. */
+/**
+ * Returns the delay after a failed startup check. As in Docker, `StartInterval` applies only during the start
+ * period.
+ */
 function startDelayMs(
   { Interval, StartInterval }: WholeCheck,
   attempt: number,

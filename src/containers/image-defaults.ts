@@ -4,14 +4,15 @@ import { compact, hostArchitecture, WeftError } from "../core/index.ts";
 import type { ImageRecord } from "../images/index.ts";
 
 /**
- * Returns a request with the image's values for what it leaves out. The rules are Docker's (docs.docker.com/engine/containers/run,
- * "Overriding image defaults"). Throws INVALID_COMMAND if neither has a command.
+ * Fills in a request's unset fields from the image, following Docker's rules
+ * (docs.docker.com/engine/containers/run, "Overriding image defaults"). Throws INVALID_COMMAND if neither
+ * specifies a command.
  */
 export function withImage(request: ContainerCreate, { config: image }: ImageRecord): ContainerCreate {
   const { Command, NetworkMode } = request;
   if (Command === undefined) return request;
   const Entrypoint = Command.Entrypoint ?? image.Entrypoint;
-  // The image's command was meant as the arguments of the image's own entrypoint.
+  // Overriding the entrypoint discards the image's CMD, which holds arguments for the original one.
   const Args = Command.Args.length > 0 || Command.Entrypoint !== undefined ? Command.Args : image.Cmd;
   if (Entrypoint.length + Args.length === 0)
     throw new WeftError("INVALID_COMMAND", `image ${Command.Image} has no command: name one after the image`);
@@ -22,7 +23,7 @@ export function withImage(request: ContainerCreate, { config: image }: ImageReco
     image.Health === undefined ? request.Health : { ...image.Health, ...compact(request.Health ?? {}) };
   return {
     ...request,
-    // weft's own labels say which task and which stack a container belongs to. An image must not claim that.
+    // weft.* labels identify a container's task and stack, so an image must not be able to set them.
     Labels: {
       ...Object.fromEntries(Object.entries(image.Labels).filter(([key]) => !key.startsWith("weft."))),
       ...request.Labels,
@@ -41,7 +42,7 @@ export function withImage(request: ContainerCreate, { config: image }: ImageReco
   };
 }
 
-/** Warns of an image for another processor. It still runs if the host has an emulator for such programs. */
+/** Warns if the image is for another CPU architecture. It can still run under emulation. */
 export function imageWarnings({ architecture }: ImageRecord): readonly string[] {
   if (architecture === hostArchitecture || architecture === "") return [];
   return [

@@ -1,4 +1,4 @@
-// Containers: a sandbox with a name, often with a command, its restart policy and its logs.
+// Containers: named sandboxes, usually with a process, a restart policy and logs.
 // Start with container-manager.ts.
 // May import: images, volumes, api, runtime, cnm, ports, kernel, store, core.
 

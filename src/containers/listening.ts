@@ -4,10 +4,10 @@ import { addressPart, familyOf, type IpAddress, resolverAddress } from "../core/
 import { isKernelError, type Listener, listListeners } from "../kernel/index.ts";
 import { formatSocketAddress, isUnspecified } from "../ports/index.ts";
 
-/** How many of a server's other ports a message names. */
+/** Maximum number of ports or addresses to list in a message. */
 const mostNamed = 5;
 
-/** Returns the listener that takes what is sent to an address and a port. */
+/** Returns the listening socket that would receive traffic sent to an address and port. */
 export function listenerFor(
   listeners: readonly Listener[],
   address: IpAddress,
@@ -21,8 +21,8 @@ export function listenerFor(
 }
 
 /**
- * Says why nobody takes what is sent to an address and a port, as the rest of a sentence about the server: `listens on 127.0.0.1:80
- * only`. Returns undefined if somebody does.
+ * Explains why nothing is listening on an address and port, as a phrase to follow the container name:
+ * `listens on 127.0.0.1:80 only`. Returns undefined if there is a listener.
  */
 export function whyNotListening(
   listeners: readonly Listener[],
@@ -44,13 +44,13 @@ export function whyNotListening(
   return `listens on ${ports.slice(0, mostNamed).join(", ")}${ports.length > mostNamed ? " and more" : ""}, not on ${port}`;
 }
 
-/** Returns a container's listeners, at least those on `ports`. Undefined if they cannot be listed. */
+/** Returns a container's listeners, including all on `ports`, or undefined if they can't be read. */
 export type ListenersOf = (
   protocol: "tcp" | "udp",
   ports: readonly number[],
 ) => readonly Listener[] | undefined;
 
-/** Reads the listeners of a network namespace. One that is gone has none. */
+/** Reads a network namespace's listening sockets. A deleted namespace has none. */
 export function listenersIn(netns: string): ListenersOf {
   return (protocol, ports) => {
     try {
@@ -62,19 +62,19 @@ export function listenersIn(netns: string): ListenersOf {
   };
 }
 
-/** Whether a container's server takes what is sent to its published ports. */
+/** The result of checking that a container is listening on its published ports. */
 export interface Deafness {
-  /** Empty if it takes everything. Otherwise as in {@link whyNotListening}, for the first port that lacks a listener. */
+  /** The {@link whyNotListening} explanation for the first closed port, or empty if all are open. */
   readonly why: string;
-  /** The ports that lack a listener, such as `80/tcp`. */
+  /** The ports with no listener, such as `80/tcp`. */
   readonly closed: readonly string[];
-  /** Whether it has no listener at all, as a server that still starts. */
+  /** True if the container has no listeners at all, for example because it is still starting. */
   readonly isSilent: boolean;
-  /** Whether it takes all TCP ports, and at least one port. Many servers leave a UDP port closed, such as that of HTTP/3. */
+  /** True if all TCP ports are open, and at least one port is. Closed UDP ports (HTTP/3) are common. */
   readonly isReady: boolean;
 }
 
-/** Compares a container's listeners with the ports to which others connect. One of its addresses is enough. */
+/** Checks that a container listens on each of `ports` on at least one of its addresses. */
 export function deafness(
   ports: readonly { readonly protocol: string; readonly port: number }[],
   endpoints: readonly Pick<Endpoint, "record">[],

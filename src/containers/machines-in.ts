@@ -1,14 +1,17 @@
 import { isIP } from "node:net";
 import { type IpAddress, parseAddress } from "../core/index.ts";
 
-/** What `--dns` and `--add-host` set, in weft's API and in Docker's. */
+/** The `--dns` and `--add-host` fields, common to the weft and Docker APIs. */
 interface NameOptions {
   readonly Dns?: readonly string[] | null | undefined;
   /** Each is `NAME:ADDRESS` or `NAME=ADDRESS`. */
   readonly ExtraHosts?: readonly string[] | null | undefined;
 }
 
-/** Returns the addresses in a container's options. Leaves out what no network can hide: `host-gateway`, and an address with a link's name. */
+/**
+ * Returns the IPs in a container's `--dns` and `--add-host` options. Skips `host-gateway` and zone-scoped
+ * addresses, which no subnet can shadow.
+ */
 export function machinesIn({ Dns, ExtraHosts }: NameOptions): readonly IpAddress[] {
   const hosts = (ExtraHosts ?? []).map((entry) => entry.replace(/^[^:=]*[:=]\[?|\]$/g, ""));
   return [...(Dns ?? []), ...hosts]

@@ -12,17 +12,17 @@ import { type ContainerRecord, isOpen, labelsByOrigin } from "./container-record
 import type { ContainerRegistry } from "./container-registry.ts";
 import { namespacesOf, parseNetworkMode } from "./container-request.ts";
 
-/** The options of an endpoint whose link an engine takes. Such an endpoint is never opened again, so no container's record has them. */
+/** Options for an endpoint handed over to an engine. Not persisted, since it is never recreated. */
 export type HandoverOptions = Required<
   Pick<EndpointOptions & JoinOptions, "id" | "handover" | "onlyNamedAddresses">
 >;
 
-/** The sandboxes in the controller that belong to open containers. They have the namespaces, files and endpoints. */
+/** Tracks the controller sandboxes (namespace, files and endpoints) of running containers. */
 export class OpenSandboxes {
   readonly #controller: Controller;
   readonly #registry: ContainerRegistry;
   readonly #open = new Map<Id, ModelSandbox>();
-  /** The containers that use another one's namespace, with the id of that container. */
+  /** Maps each container that shares a network namespace to the namespace's owner. */
   readonly #guests = new Map<Id, Id>();
 
   constructor(controller: Controller, registry: ContainerRegistry) {
@@ -30,22 +30,22 @@ export class OpenSandboxes {
     this.#registry = registry;
   }
 
-  /** Returns the sandbox of a container. Undefined if the container is closed or uses another one's namespace. */
+  /** Returns a container's sandbox, or undefined if it is stopped or shares another's namespace. */
   get(id: Id): ModelSandbox | undefined {
     return this.#open.get(id);
   }
 
-  /** Returns the containers that use the namespace of container `id`. */
+  /** Returns the containers that share the network namespace of container `id`. */
   guestsOf(id: Id): readonly Id[] {
     return [...this.#guests].flatMap(([guest, owner]) => (owner === id ? [guest] : []));
   }
 
-  /** Whether the namespace that a container uses still exists. It is removed with the container that owns it. */
+  /** Whether a container's network namespace still exists. Removing its owner deletes it. */
   hasNamespace(id: Id): boolean {
     return this.#open.has(this.#guests.get(id) ?? id);
   }
 
-  /** Finds the sandboxes that an earlier daemon opened. Returns those that belong to no container. */
+  /** Adopts the sandboxes opened by a previous daemon and returns the orphaned ones. */
   restore(): readonly ModelSandbox[] {
     const left = new Map(this.#controller.sandboxes().map((sandbox) => [sandbox.id, sandbox]));
     for (const record of this.#registry.all()) {
@@ -58,8 +58,8 @@ export class OpenSandboxes {
   }
 
   /**
-   * Opens the sandbox of a container if necessary. Returns the sandbox whose namespace the container uses. Throws the
-   * controller's errors. The sandbox is closed then.
+   * Returns the sandbox that provides a container's network namespace, creating it if needed. Throws
+   * controller errors, leaving the sandbox closed.
    */
   async open(record: ContainerRecord, handover?: HandoverOptions): Promise<ModelSandbox> {
     const owner = this.ownerOf(record);
@@ -82,16 +82,13 @@ export class OpenSandboxes {
     return sandbox;
   }
 
-  /** Throws the errors that {@link open} would throw, as far as they are known before. */
+  /** Throws any {@link open} errors that can be detected in advance. */
   check(record: ContainerRecord): void {
     if (this.ownerOf(record) === record)
       this.#controller.checkSandbox(record.name, sandboxOptions(this.#controller, record));
   }
 
-  /**
-   * Records that a container no longer uses the namespace of another one. Returns the other one's id, or undefined if
-   * the container has its own namespace.
-   */
+  /** Unregisters a container from a shared namespace. Returns the owner's ID, if it was sharing one. */
   leave(id: Id): Id | undefined {
     const owner = this.#guests.get(id);
     this.#guests.delete(id);
@@ -99,9 +96,9 @@ export class OpenSandboxes {
   }
 
   /**
-   * Closes the sandbox of a container, which frees its addresses, names and ports. Does nothing if it is closed, or if
-   * other containers use its namespace and the container was not removed. Throws DISK_FULL and STORE. The sandbox stays
-   * open then.
+   * Closes a container's sandbox, releasing its addresses, DNS names and ports. A no-op if it is already
+   * closed, or if the container still exists and others share its namespace. Throws DISK_FULL or STORE,
+   * leaving the sandbox open.
    */
   async close(id: Id): Promise<void> {
     const sandbox = this.#open.get(id);
@@ -117,8 +114,8 @@ export class OpenSandboxes {
   }
 
   /**
-   * Returns the network mode to record for a new container. `container:NAME` becomes `container:ID`, so that no later
-   * container with this name takes the place. Throws CONTAINER_NOT_FOUND.
+   * Returns the network mode to store for a new container. `container:NAME` is pinned to `container:ID`, in
+   * case the name is reused later. Throws CONTAINER_NOT_FOUND.
    */
   recordedMode(mode: string): string {
     const network = parseNetworkMode(mode);
@@ -126,10 +123,10 @@ export class OpenSandboxes {
     return `container:${this.ownerOf(this.#registry.find(network.container)).id}`;
   }
 
-  /** Returns the container whose namespace a container uses: itself, or another one. Throws CONTAINER_NOT_FOUND. */
+  /** Returns the owner of a container's network namespace, possibly itself. Throws CONTAINER_NOT_FOUND. */
   ownerOf(record: ContainerRecord): ContainerRecord {
     const network = parseNetworkMode(record.config.NetworkMode);
-    // This ends, because a container can only refer to containers that existed before it.
+    // The recursion terminates because a container can only refer to older containers.
     return network.mode === "shared" ? this.ownerOf(this.#registry.find(network.container)) : record;
   }
 
@@ -138,7 +135,7 @@ export class OpenSandboxes {
       const owner = this.ownerOf(record);
       if (owner !== record) this.#guests.set(record.id, owner.id);
     } catch (error) {
-      if (!isWeftError(error, "CONTAINER_NOT_FOUND")) throw error; // the owner was removed by force
+      if (!isWeftError(error, "CONTAINER_NOT_FOUND")) throw error; // the owner was force-removed
     }
   }
 
@@ -155,13 +152,13 @@ export class OpenSandboxes {
   }
 }
 
-/** Docker has the same defaults since 20.10: every user may listen on low ports, and ping without CAP_NET_RAW. */
+/** Docker's defaults since 20.10: any user can bind low ports and ping without CAP_NET_RAW. */
 const unprivilegedSysctls = {
   "net.ipv4.ip_unprivileged_port_start": "0",
   "net.ipv4.ping_group_range": "0 2147483647",
 } as const;
 
-/** Returns the controller's options for opening a sandbox. Throws INVALID_OPTION and NETWORK_NOT_FOUND. */
+/** Converts a container record to sandbox options. Throws INVALID_OPTION or NETWORK_NOT_FOUND. */
 function sandboxOptions(
   controller: Pick<Controller, "network">,
   { id, name, config, networks, imageLabels, awaitsLabels }: ContainerRecord,
@@ -181,7 +178,7 @@ function sandboxOptions(
     publishAll: config.PublishAllPorts,
     labels: awaitsLabels ? "unknown" : labelsByOrigin(config.Labels, imageLabels),
     ...namespacesOf(config),
-    // weft does not change the settings of an existing namespace.
+    // Don't apply default sysctls to a namespace that weft didn't create.
     sysctls: { ...(mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls), ...config.Sysctls },
     ...(config.Netns === "" ? {} : { netnsPath: config.Netns }),
     endpoints: networks.map((endpoint) => ({
@@ -192,7 +189,7 @@ function sandboxOptions(
   };
 }
 
-/** Returns a network of the sandbox `sandbox`. Throws NETWORK_NOT_FOUND if it was removed while the sandbox was stopped. */
+/** Looks up a network. Throws NETWORK_NOT_FOUND if it was removed while the container was stopped. */
 function existingNetwork(controller: Pick<Controller, "network">, name: string, container: string) {
   try {
     return controller.network(name);
@@ -206,7 +203,7 @@ function existingNetwork(controller: Pick<Controller, "network">, name: string, 
   }
 }
 
-/** Returns the controller's options for an endpoint. Throws INVALID_OPTION. */
+/** Converts an API endpoint config to controller options. Throws INVALID_OPTION. */
 export function endpointOptions(endpoint: Omit<EndpointConfig, "Network">): EndpointOptions & JoinOptions {
   const { IPv4Address, IPv6Address, LinkLocalIPs, MacAddress, Aliases, DriverOpts, GwPriority, Links } =
     endpoint;
@@ -234,8 +231,8 @@ function linksByAlias(links: readonly string[]): Readonly<Record<string, string>
 }
 
 /**
- * Parses entries in the form `name:address`. A name can have several addresses, and IPv6 addresses contain colons.
- * Throws INVALID_OPTION.
+ * Parses entries in the form `name:address`. A name can have several addresses, and IPv6 addresses contain
+ * colons. Throws INVALID_OPTION.
  */
 function extraHosts(entries: readonly string[]): Readonly<Record<string, readonly string[]>> {
   const hosts: Record<string, string[]> = {};

@@ -1,37 +1,36 @@
 import type { RestartPolicy } from "../api/index.ts";
 
-/** The delay before the first restart, in ms. As in Docker, each further delay is twice as long. */
+/** The delay before the first restart. It doubles with each restart, as in Docker. */
 const firstDelayMs = 100;
 const longestDelayMs = 60_000;
-/** After a run of this length, in ms, the delays begin again with the shortest. */
+/** The backoff resets once a container has run for this long. */
 const steadyMs = 10_000;
 
-/** The last run of a command. */
+/** A container's most recent run. */
 export interface EndedRun {
-  /** The exit code. Undefined if it is unknown. */
+  /** The exit code, or undefined if unknown. */
   readonly code: number | undefined;
-  /** The duration of the run in ms. */
   readonly ranMs: number;
   /** The number of automatic restarts so far. */
   readonly restarts: number;
-  /** The delay before the run, in ms. 0 if a user started it. */
+  /** The backoff that preceded this run, or 0 for a manual start. */
   readonly lastDelayMs: number;
 }
 
-/** Returns the delay before the next restart in ms, or undefined if the policy wants no restart. */
+/** Returns the delay in ms before the next restart, or undefined if the policy says not to restart. */
 export function restartDelay(policy: RestartPolicy, run: EndedRun): number | undefined {
   if (!wantsRestart(policy, run)) return undefined;
   return longerDelay(run.ranMs >= steadyMs ? 0 : run.lastDelayMs);
 }
 
-/** Returns the delay that follows a delay of `lastDelayMs`, in ms. */
+/** Returns the next exponential backoff delay, in ms. */
 export function longerDelay(lastDelayMs: number): number {
   return Math.min(Math.max(lastDelayMs * 2, firstDelayMs), longestDelayMs);
 }
 
 function wantsRestart({ Name, MaximumRetryCount }: RestartPolicy, { code, restarts }: EndedRun): boolean {
   if (Name === "always" || Name === "unless-stopped") return true;
-  // An unknown exit status does not count as a failure.
+  // An unknown exit code does not count as a failure.
   if (Name !== "on-failure" || code === undefined || code === 0) return false;
   return MaximumRetryCount === 0 || restarts < MaximumRetryCount;
 }

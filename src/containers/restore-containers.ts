@@ -16,8 +16,8 @@ interface ManagerParts {
 }
 
 /**
- * Restores the containers of an earlier daemon, and removes what its crash left behind. An error goes to `onError` and
- * does not prevent the other steps.
+ * Restores containers at daemon startup and cleans up anything left behind by a crash. Errors go to `onError`
+ * and don't stop the remaining steps.
  */
 export async function restoreContainers(parts: ManagerParts): Promise<void> {
   const { registry, runner, openSandboxes, networks, lock, onError } = parts;
@@ -36,7 +36,7 @@ export async function restoreContainers(parts: ManagerParts): Promise<void> {
     };
     await attempt(`restore sandbox ${record.name}`, () => lock.run(record.id, restore));
   }
-  // A crash interrupted the creation or removal of the sandboxes that are left.
+  // Orphaned sandboxes are left over from a crash during creation or removal.
   for (const sandbox of left)
     await attempt(`remove the remains of sandbox ${sandbox.containerId}`, () => sandbox.delete());
   for (const { endpoint, network } of networks.unjoined())
@@ -46,7 +46,7 @@ export async function restoreContainers(parts: ManagerParts): Promise<void> {
   );
 }
 
-/** Follows a container's command if it runs. Otherwise restarts the command, or opens or closes the sandbox. */
+/** Resumes monitoring a running container. Otherwise restarts it, or opens or closes its sandbox. */
 async function restoreCommand(record: ContainerRecord, parts: ManagerParts): Promise<void> {
   const { runner, openSandboxes, commands } = parts;
   if (record.process !== undefined) {
@@ -55,10 +55,10 @@ async function restoreCommand(record: ContainerRecord, parts: ManagerParts): Pro
     if (found.state === "ended") return commands.ended(record, found.status);
     return commands.start(record);
   }
-  await runner.clear(record.id); // an earlier daemon may have died while it created the container
+  await runner.clear(record.id); // the previous daemon may have died while creating it
   if (record.restarting === true) return commands.restartAfter(record.id, 0);
   if (record.config.Command !== undefined) return commands.save(record.id);
-  // The controller has deleted the sandboxes whose existing namespace is gone.
+  // The controller has already deleted sandboxes whose external namespace is gone.
   if (record.config.Netns !== "" && openSandboxes.get(record.id) === undefined) return commands.drop(record);
   await openSandboxes.open(record);
 }

@@ -1,21 +1,20 @@
 import { type Id, type Jobs, type KeyedLock, shortId } from "../core/index.ts";
 
-/** The parts that a {@link RetryQueue} uses. */
 export interface RetryQueueInit {
   readonly jobs: Jobs;
-  /** Held for every operation on a container, by the container's id. */
+  /** Per-container lock, keyed by ID and held for every operation. */
   readonly lock: KeyedLock;
-  /** The work to do for a container. It may run more often than necessary. */
+  /** The work to do for a container. Must be idempotent. */
   readonly work: (id: Id) => Promise<void>;
 }
 
 /**
- * Does work that must succeed in the end, such as recording the end of a command. After a failure, such as a full disk,
- * a job tries again until it succeeds.
+ * Runs work that must eventually succeed, such as recording a container's exit. After a failure, for example
+ * on a full disk, a background job keeps retrying.
  */
 export class RetryQueue {
   readonly #init: RetryQueueInit;
-  /** The containers that wait for another attempt. Aborting ends the job. */
+  /** Containers with a pending retry. Aborting cancels the retry job. */
   readonly #retries = new Map<Id, AbortController>();
   #closed = false;
 
@@ -23,10 +22,7 @@ export class RetryQueue {
     this.#init = init;
   }
 
-  /**
-   * Does the work for a container. The caller holds the container's lock. Resolves after the first attempt, even if it
-   * failed.
-   */
+  /** Runs the work, resolving after the first attempt even if it fails. The caller holds the lock. */
   async run(id: Id): Promise<void> {
     try {
       await this.#init.work(id);
@@ -36,7 +32,7 @@ export class RetryQueue {
     }
   }
 
-  /** Makes a last attempt for all waiting containers, and stops. */
+  /** Makes one last attempt for every pending container and stops retrying. */
   async close(): Promise<void> {
     this.#closed = true;
     const left = [...this.#retries.keys()];
@@ -52,7 +48,7 @@ export class RetryQueue {
     job.fail(error);
     return job.retry({ pauseMs: 50, longestPauseMs: 10_000 }, () =>
       lock.run(id, async () => {
-        if (stop.signal.aborted) return; // another attempt has succeeded meanwhile
+        if (stop.signal.aborted) return; // another attempt already succeeded
         await work(id);
         this.#forget(id);
       }),

@@ -1,14 +1,14 @@
-// A selector says at which of a node's addresses a service's port is open. It is an address, a subnet, or the name of an interface.
-// Without a selector, the port is open at all addresses.
+// A selector picks which of a node's addresses a service port is published on. It can be an IP address, a
+// subnet or an interface name. Without a selector, the port is published on all addresses.
 
 import { bitsOf, familyOf, isIpv6, isLinkLocal, isLoopback, parseAddress } from "./address.ts";
 import { WeftError } from "./errors.ts";
 import { addressPart, overlaps, type Prefix, parsePrefix, prefixOf } from "./prefix.ts";
 
-/** A name needs a letter, so that a mistyped address does not count as one. IFNAMSIZ limits its length. */
+/** Requires a letter, so a mistyped IP isn't read as an interface name. IFNAMSIZ limits the length. */
 const interfaceName = /^(?=.*[a-z])[\w.-]{1,15}$/i;
 
-/** Returns the canonical text of a selector. Returns undefined for 0.0.0.0 and ::, which mean all addresses. Throws INVALID_PORT. */
+/** Canonicalizes a selector. Returns undefined for 0.0.0.0 and ::. Throws INVALID_PORT. */
 export function parseSelector(text: string): string | undefined {
   const invalid = (advice: string, cause?: unknown) =>
     new WeftError("INVALID_PORT", `invalid host address ${JSON.stringify(text)}: ${advice}`, { cause });
@@ -27,7 +27,7 @@ export function parseSelector(text: string): string | undefined {
   return address === "0.0.0.0" || address === "::" ? undefined : address;
 }
 
-/** Returns the subnet that a valid selector stands for. An address is a subnet of its own. Undefined for an interface. */
+/** Returns a valid selector's subnet (/32 or /128 for an address), or undefined for an interface. */
 export function subnetOfSelector(selector: string): Prefix | undefined {
   return interfaceName.test(selector) ? undefined : asSubnet(selector);
 }
@@ -36,7 +36,7 @@ function asSubnet(text: string): Prefix {
   return text.includes("/") ? parsePrefix(text) : prefixOf(parseAddress(text), bitsOf(familyOf(text)));
 }
 
-/** Whether two selectors may choose the same address on some node. Any interface may get any address, except a loopback address. */
+/** Whether two selectors could match the same address. An interface may have any non-loopback IP. */
 export function selectorsMayMeet(one: string | undefined, other: string | undefined): boolean {
   if (one === undefined || other === undefined || one === other) return true;
   const [first, second] = [subnetOfSelector(one), subnetOfSelector(other)];
@@ -45,7 +45,7 @@ export function selectorsMayMeet(one: string | undefined, other: string | undefi
   return subnet !== undefined && (one === "lo" || other === "lo" || !isLoopback(addressPart(subnet)));
 }
 
-/** Returns what precedes a port's number in `--publish`, such as `eth0:` or `[::1]:`. It is empty without a selector. */
+/** Formats a selector as a `--publish` prefix, such as `eth0:` or `[::1]:`. Empty if there is none. */
 export function selectorPrefix(selector: string | undefined): string {
   if (selector === undefined) return "";
   return selector.includes(":") ? `[${selector}]:` : `${selector}:`;

@@ -3,11 +3,11 @@ import { WeftError } from "./errors.ts";
 declare const family4: unique symbol;
 declare const family6: unique symbol;
 
-/** An IPv4 address as canonical text, `10.0.0.1`. */
+/** An IPv4 address in canonical form, such as `10.0.0.1`. */
 export type Ipv4 = string & { readonly [family4]: true };
-/** An IPv6 address as canonical text (RFC 5952), `2001:db8::1`, without a zone. */
+/** An IPv6 address in canonical form (RFC 5952) with no zone, such as `2001:db8::1`. */
 export type Ipv6 = string & { readonly [family6]: true };
-/** An address of either family. Two addresses are equal exactly if their texts are equal. */
+/** An IPv4 or IPv6 address. Always canonical, so addresses can be compared as strings. */
 export type IpAddress = Ipv4 | Ipv6;
 /** An address family: 4 for IPv4, 6 for IPv6. */
 export type Family = 4 | 6;
@@ -17,30 +17,28 @@ export function familyOf(text: string): Family {
   return text.includes(":") ? 6 : 4;
 }
 
-/** Whether the address is an IPv4 address. */
 export function isIpv4(address: IpAddress): address is Ipv4 {
   return familyOf(address) === 4;
 }
 
-/** Whether the address is an IPv6 address. */
 export function isIpv6(address: IpAddress): address is Ipv6 {
   return familyOf(address) === 6;
 }
 
-/** Returns the number of bits in an address of the family. */
+/** Returns the address length in bits. */
 export function bitsOf(family: Family): 32 | 128 {
   return family === 4 ? 32 : 128;
 }
 
 /**
- * Minimum MTU for each family, in bytes (RFC 791, RFC 8200). On a link with a smaller MTU, Linux disables the family:
- * the link has no addresses of it, and no settings for it below /proc/sys/net.
+ * Minimum MTU per address family, in bytes (RFC 791, RFC 8200). Below it, Linux disables the family on the
+ * link, removing its addresses and its sysctls under /proc/sys/net.
  */
 export const leastMtu = { ipv4: 68, ipv6: 1280 } as const;
 
 /**
- * Parses an IPv4 address in dotted decimal without leading zeros, as inet_pton(3) does, or an IPv6 address in any form
- * of RFC 4291 §2.2, without a zone. Returns the canonical text. Throws INVALID_ADDRESS.
+ * Parses and canonicalizes an IP address. IPv4 must be dotted decimal without leading zeros, as for
+ * inet_pton(3). IPv6 may use any form from RFC 4291 §2.2, but no zone. Throws INVALID_ADDRESS.
  */
 export function parseAddress(text: string): IpAddress {
   const bytes = bytesFromText(text);
@@ -72,9 +70,9 @@ export function addressToBytes(address: IpAddress): Uint8Array {
   return bytes;
 }
 
-/** Returns the address for 4 or 16 bytes in network byte order. Throws INVALID_ADDRESS for any other length. */
+/** Converts 4 or 16 bytes in network byte order to an address. Otherwise throws INVALID_ADDRESS. */
 export function addressFromBytes(bytes: Uint8Array): IpAddress {
-  if (bytes.length === 4) return bytes.join(".") as Ipv4; // four decimal bytes are the canonical text
+  if (bytes.length === 4) return bytes.join(".") as Ipv4; // dotted decimal is already canonical
   if (bytes.length === 16) return formatIpv6(bytes);
   throw new WeftError("INVALID_ADDRESS", `invalid address of ${bytes.length} bytes: it should have 4 or 16`);
 }
@@ -86,7 +84,7 @@ export function addressToBigInt(address: IpAddress): bigint {
   return value;
 }
 
-/** Returns the address of `family` for an unsigned integer. Throws INVALID_ADDRESS when the integer is too large. */
+/** Converts an unsigned integer to an address. Throws INVALID_ADDRESS if it is out of range. */
 export function addressFromBigInt(family: Family, value: bigint): IpAddress {
   const bytes = new Uint8Array(bitsOf(family) / 8);
   let rest = value;
@@ -98,7 +96,7 @@ export function addressFromBigInt(family: Family, value: bigint): IpAddress {
   return addressFromBytes(bytes);
 }
 
-/** Returns `address` + `offset`. Throws INVALID_ADDRESS when the sum is no address of the same family. */
+/** Returns `address` + `offset`. Throws INVALID_ADDRESS if the result is out of range. */
 export function addToAddress(address: IpAddress, offset: bigint | number): IpAddress {
   return addressFromBigInt(familyOf(address), addressToBigInt(address) + BigInt(offset));
 }
@@ -121,7 +119,7 @@ export function isLoopback(address: IpAddress): boolean {
   return isIpv4(address) ? address.startsWith("127.") : address === "::1";
 }
 
-/** Returns the name of an address in reverse DNS (RFC 1035 §3.5, RFC 3596 §2.5), without a final dot. */
+/** Returns an address's reverse DNS name (RFC 1035 §3.5, RFC 3596 §2.5), with no trailing dot. */
 export function reverseName(address: IpAddress): string {
   const bytes = addressToBytes(address);
   if (isIpv4(address)) return `${[...bytes].reverse().join(".")}.in-addr.arpa`;
@@ -129,7 +127,7 @@ export function reverseName(address: IpAddress): string {
   return `${nibbles.join(".")}.ip6.arpa`;
 }
 
-/** Returns the 4 or 16 bytes of an address, or undefined if `text` is no address. */
+/** Parses an address into 4 or 16 bytes. Returns undefined if it is invalid. */
 function bytesFromText(text: string): Uint8Array | undefined {
   return text.includes(":") ? ipv6Bytes(text) : ipv4Bytes(text);
 }
@@ -137,7 +135,7 @@ function bytesFromText(text: string): Uint8Array | undefined {
 const zero = 48;
 const dot = 46;
 
-/** Parses character by character for speed, because weft parses addresses more often than anything else. */
+/** Parses character by character for speed, since this is weft's hottest parser. */
 function ipv4Bytes(text: string): Uint8Array | undefined {
   const bytes = new Uint8Array(4);
   let part = 0;
@@ -175,9 +173,7 @@ function ipv6Bytes(text: string): Uint8Array | undefined {
 
 const hexGroup = /^[0-9a-fA-F]{1,4}$/;
 
-/**
- * Returns the bytes of groups separated by colons. If `mayEndInIpv4`, the last group may be an embedded IPv4 address.
- */
+/** Parses colon-separated groups into bytes. With `mayEndInIpv4`, the last may be an IPv4 address. */
 function groupBytes(text: string, mayEndInIpv4: boolean): number[] | undefined {
   if (text === "") return [];
   const bytes: number[] = [];
@@ -195,10 +191,7 @@ function groupBytes(text: string, mayEndInIpv4: boolean): number[] | undefined {
   return bytes;
 }
 
-/**
- * Returns the canonical text of RFC 5952: lower case, no leading zeros, and "::" for the first of the longest runs of
- * zeros.
- */
+/** Formats per RFC 5952: lowercase, no leading zeros, and "::" for the first longest run of zeros. */
 function formatIpv6(bytes: Uint8Array): Ipv6 {
   const groups: number[] = [];
   for (let i = 0; i < 16; i += 2) groups.push(((bytes[i] ?? 0) << 8) | (bytes[i + 1] ?? 0));

@@ -1,4 +1,4 @@
-/** The names that uname(1) and Node have for some processors, with those of images, which are Go's. */
+/** Maps uname(1) and Node architecture names to the GOARCH names used by OCI images. */
 const imageNames: ReadonlyMap<string, string> = new Map([
   ["x64", "amd64"],
   ["x86_64", "amd64"],
@@ -6,10 +6,10 @@ const imageNames: ReadonlyMap<string, string> = new Map([
   ["ppc64", "ppc64le"],
 ]);
 
-/** Returns the name that images have for an architecture, such as amd64 for x86_64. */
+/** Returns the OCI name for an architecture, such as amd64 for x86_64. */
 export function architectureOf(name: string): string {
   return imageNames.get(name) ?? name;
 }
 
-/** The architecture of this host. */
+/** This host's OCI architecture name. */
 export const hostArchitecture = architectureOf(process.arch);

@@ -2,7 +2,7 @@ import { setTimeout as delay } from "node:timers/promises";
 
 /** A source of time, injected so that tests can control it. All values are in ms. */
 export interface Clock {
-  /** Returns the wall-clock time since 1970-01-01T00:00:00Z, without fractions. */
+  /** Returns the wall-clock time in whole milliseconds since the Unix epoch. */
   now(): number;
   /** Returns the time since an arbitrary start. It never jumps; use it to measure durations. */
   monotonic(): number;
@@ -10,7 +10,7 @@ export interface Clock {
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
 }
 
-/** The clock of the machine. */
+/** The real system clock. */
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
@@ -21,11 +21,11 @@ async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   try {
     await delay(ms, undefined, signal === undefined ? {} : { signal });
   } catch (error) {
-    throw signal?.aborted ? signal.reason : error; // Node wraps the reason in an error of its own
+    throw signal?.aborted ? signal.reason : error; // Node wraps the reason in an AbortError
   }
 }
 
-/** Waits for a condition that no event announces. Returns false if it is still not true after `withinMs`. Rejects when `signal` fires. */
+/** Polls until `condition` is true. Returns false on timeout, and rejects if `signal` is aborted. */
 export async function waitUntil(
   clock: Clock,
   {
@@ -43,13 +43,13 @@ export async function waitUntil(
   return true;
 }
 
-/** Resolves with the result of `work`, or with undefined after `ms`. The work goes on then. */
+/** Resolves with the result of `work`, or with undefined after `ms`. Does not cancel `work`. */
 export function within<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | undefined> {
   const done = new AbortController();
   return Promise.race([work, clock.sleep(ms, done.signal).then(() => undefined)]).finally(() => done.abort());
 }
 
-/** Resolves with the result of `work`, or rejects with the reason of `signal` as soon as it fires. The work goes on then. */
+/** Awaits `work`, but rejects with `signal.reason` on abort. Does not cancel `work`. */
 export function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = () => reject(signal.reason);
@@ -61,21 +61,20 @@ export function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise
 
 /** A source of random bytes, injected so that tests are repeatable. */
 export interface Random {
-  /** Returns `length` random bytes. */
   bytes(length: number): Uint8Array;
 }
 
-/** The machine's cryptographically secure random bytes. */
+/** The system's cryptographically secure random source. */
 export const systemRandom: Random = {
   bytes: (length) => {
-    // Loaded on first use, because the command line needs no random bytes and should start quickly.
+    // Loaded lazily, because the CLI needs no random bytes and should start quickly.
     if (spareBytes.length < length)
       spareBytes = process.getBuiltinModule("node:crypto").randomBytes(Math.max(length, 4096));
     const bytes = Buffer.copyBytesFrom(spareBytes, 0, length);
-    spareBytes = spareBytes.fill(0, 0, length).subarray(length); // the bytes may become a key
+    spareBytes = spareBytes.fill(0, 0, length).subarray(length); // wipe possible key material
     return bytes;
   },
 };
 
-/** A call of OpenSSL takes as long for one id as for a hundred. */
+/** Buffered, because an OpenSSL call costs about the same for one ID as for a hundred. */
 let spareBytes: Uint8Array = new Uint8Array(0);

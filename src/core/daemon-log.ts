@@ -1,4 +1,4 @@
 import type { Logger } from "pino";
 
-/** The daemon's log. Each line is a JSON object with the field `component`. */
+/** The daemon's logger. Each line is a JSON object with a `component` field. */
 export type DaemonLog = Logger;

@@ -1,14 +1,15 @@
-/** Short commands end before this time, in ms, and so save the time to load Node's module for the debugger. */
+/** Delays the check so that short CLI commands exit without paying to load node:inspector. */
 const checkAfterMs = 100;
 
 /**
- * Keeps SIGUSR1 from opening Node's debugger, by which every user of the host could run code in this process. Operators send this
- * signal to daemons to make them reopen their logs. Each program of weft calls this first. Node's option `--inspect` still works.
+ * Prevents SIGUSR1 from starting Node's inspector, which would let any local user run code in this process.
+ * Operators commonly send daemons this signal to reopen log files. Every weft entry point calls this first.
+ * `--inspect` still works.
  */
 export function refuseDebugger(): void {
   process.on("SIGUSR1", () => {}); // a listener replaces Node's own handler
   if ([...process.execArgv, process.env.NODE_OPTIONS].join(" ").includes("--inspect")) return;
-  // The signal may have come while Node was starting. Node acts on it again in its first turn of the event loop.
+  // The signal may have arrived during Node's startup, and is handled again on the first event-loop tick.
   setImmediate(() => setTimeout(closeDebugger, checkAfterMs).unref());
 }
 

@@ -1,4 +1,4 @@
-/** Who caused an error. src/api maps each kind to an HTTP status. */
+/** The error category. src/api maps each kind to an HTTP status. */
 export type ErrorKind =
   | "InvalidParameter"
   | "NotFound"
@@ -10,7 +10,7 @@ export type ErrorKind =
 
 interface CatalogueEntry {
   readonly kind: ErrorKind;
-  /** When the error occurs, and what to do about it. This is a line of docs/reference/errors.md. */
+  /** When the error occurs and how to fix it. Published in docs/reference/errors.md. */
   readonly meaning: string;
 }
 
@@ -18,9 +18,7 @@ function entry<const K extends ErrorKind>(kind: K, meaning: string) {
   return { kind, meaning } as const satisfies CatalogueEntry;
 }
 
-/**
- * All error codes of weft. Codes are stable, because programs compare them. docs/reference/errors.md is generated from this list.
- */
+/** All error codes. They must stay stable for clients. Source for docs/reference/errors.md. */
 export const errorCatalogue = {
   INVALID_ADDRESS: entry("InvalidParameter", "The text is not an IPv4 or IPv6 address."),
   INVALID_PREFIX: entry(

@@ -1,16 +1,16 @@
 import { type ErrorCode, type ErrorKind, errorCatalogue } from "./error-catalogue.ts";
 
-/** Optional parts of a {@link WeftError}. */
+/** Optional fields of a {@link WeftError}. */
 export interface ErrorInit {
   /** The error that caused this one. */
   readonly cause?: unknown;
-  /** Values from the message for programs, such as a name, an address or an errno. */
+  /** Machine-readable values from the message, such as a name, address or errno. */
   readonly details?: Readonly<Record<string, unknown>>;
 }
 
 /**
- * The error class of weft. `kind` says who caused the error and maps to an HTTP status. `code` is stable, and
- * docs/reference/errors.md lists all codes. The message says which value was wrong, and why.
+ * The error type thrown by weft. `kind` is a category that maps to an HTTP status. `code` is stable and
+ * documented in docs/reference/errors.md. The message says which value was wrong and why.
  */
 export class WeftError extends Error {
   readonly code: ErrorCode;
@@ -27,8 +27,8 @@ export class WeftError extends Error {
 }
 
 /**
- * Whether `error` is a WeftError, and has the code `code` if one is given. Each of the bundled files has its own copy of
- * the class, so this function goes by the error's members.
+ * Whether `error` is a WeftError, optionally with the given code. Uses duck typing instead of instanceof,
+ * because each bundle has its own copy of the class.
  */
 export function isWeftError(error: unknown, code?: ErrorCode): error is WeftError {
   if (!(error instanceof Error && "kind" in error && "details" in error && "code" in error)) return false;
@@ -36,15 +36,15 @@ export function isWeftError(error: unknown, code?: ErrorCode): error is WeftErro
 }
 
 /**
- * Returns the exit status of `docker run` for a command that could not be started: 127 if it was not found, 126 if it
- * cannot be executed, 125 for any other reason.
+ * Returns the `docker run` exit code for a start failure: 127 if the command was not found, 126 if it is not
+ * executable, and 125 otherwise.
  */
 export function startFailureNumber(error: unknown): 125 | 126 | 127 {
   if (isWeftError(error, "COMMAND_NOT_FOUND")) return 127;
   return isWeftError(error, "COMMAND_NOT_EXECUTABLE") ? 126 : 125;
 }
 
-/** Returns the same for a program that an OCI runtime could not start in a container, by the runtime's log. Undefined if it has started. */
+/** Derives a start failure's exit code from the OCI runtime's log. Undefined if it has no error. */
 export function startFailureIn(log: string): 125 | 126 | 127 | undefined {
   if (!/level=error/.test(log)) return undefined;
   if (/executable file .*not found|exec: .*no such file/.test(log)) return 127;
@@ -53,14 +53,14 @@ export function startFailureIn(log: string): 125 | 126 | 127 | undefined {
 
 /** Returns the message of anything that was thrown. */
 export function messageOf(error: unknown): string {
-  // Node throws such an error when it could connect to none of a host's addresses.
+  // Node throws an AggregateError with no message when connecting fails on all of a host's addresses.
   if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join("; ");
   return error instanceof Error ? error.message : String(error);
 }
 
 /**
- * Runs all steps of a teardown, even if some fail, and then throws their errors: a single error as it is, several as
- * one TEARDOWN error. `what` begins the message of the latter.
+ * Runs every teardown step, even if some fail. A single error is rethrown as is; multiple errors are combined
+ * into a TEARDOWN error prefixed with `what`.
  */
 export async function runAll(what: string, steps: readonly (() => unknown)[]): Promise<void> {
   const errors: unknown[] = [];
@@ -74,10 +74,7 @@ export async function runAll(what: string, steps: readonly (() => unknown)[]): P
   throwAll(what, errors);
 }
 
-/**
- * Throws a single error as it is, and several as one TEARDOWN error. Equal messages appear only once in it. Does
- * nothing if there are no errors.
- */
+/** Rethrows a single error, or combines several into one deduplicated TEARDOWN. A no-op if empty. */
 export function throwAll(what: string, errors: readonly unknown[]): void {
   if (errors.length === 0) return;
   if (errors.length === 1) throw errors[0];
@@ -86,7 +83,7 @@ export function throwAll(what: string, errors: readonly unknown[]): void {
   });
 }
 
-/** Runs `work` for one of many objects, such as a network of a stack. Its errors get the object's kind and name. */
+/** Runs `work` and prefixes any WeftError with the object's kind and name, like `network front: `. */
 export function namingPart<T>(kind: string, name: string, work: () => T): T {
   try {
     return work();

@@ -4,8 +4,8 @@ import { unlessAborted } from "./clock.ts";
 export type Unsubscribe = () => void;
 
 /**
- * A typed source of events. Listeners are called synchronously, in the order in which they subscribed. An error of a
- * listener goes to `onError`, and the other listeners are still called.
+ * A typed event emitter. Listeners are called synchronously in subscription order. If one throws, the error
+ * goes to `onError` and the remaining listeners still run.
  */
 export class Events<T> {
   readonly #listeners = new Set<(event: T) => void>();
@@ -15,7 +15,7 @@ export class Events<T> {
     this.#onError = onError;
   }
 
-  /** Calls `listener` for each event from now on. */
+  /** Calls `listener` for every subsequent event. */
   subscribe(listener: (event: T) => void): Unsubscribe {
     // The wrapper makes two subscriptions of the same function distinct.
     const own = (event: T) => listener(event);
@@ -23,7 +23,7 @@ export class Events<T> {
     return () => this.#listeners.delete(own);
   }
 
-  /** Resolves with the next event. Rejects if `signal` fires first. */
+  /** Resolves with the next event, or rejects if `signal` is aborted first. */
   next(signal: AbortSignal): Promise<T> {
     let unsubscribe: Unsubscribe = () => {};
     const event = new Promise<T>((resolve) => {

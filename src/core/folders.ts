@@ -1,35 +1,33 @@
 import { join } from "node:path";
 
-/** The two folders of a daemon, as absolute paths. */
+/** A daemon's state and runtime directories, as absolute paths. */
 export interface Folders {
-  /** Keeps its content after a reboot: the records, and the files and output of containers. */
+  /** Persistent state: the store, and container files and logs. */
   readonly root: string;
-  /** Loses its content at a reboot: the socket, and the log of `weft up`. */
+  /** Runtime files, cleared on reboot: the socket and the `weft up` log. */
   readonly run: string;
 }
 
-/** The folders of a daemon for which no others are configured. */
 export const defaultFolders: Folders = { root: "/var/lib/weft", run: "/run/weft" };
 
-/** The folder of a lab for which no other is chosen. */
 export const defaultLabFolder = "/var/lib/weft-lab";
 
-/** Returns the path of the daemon's socket in its run folder. */
+/** Returns the path of the daemon's API socket. */
 export function socketPath(run: string): string {
   return join(run, "weft.sock");
 }
 
-/** Returns the path of the read-only socket by which Traefik and Prometheus find services. */
+/** Returns the path of the read-only Docker API socket, used by Traefik and Prometheus. */
 export function discoverySocketPath(run: string): string {
   return join(run, "discovery/docker.sock");
 }
 
-/** Whether a path of a host is the usual one of Docker's socket. */
+/** Whether a host path is the standard location of the Docker socket. */
 export function isDockerSocket(path: string): boolean {
   return /^(\/var)?\/run\/docker\.sock\/?$/.test(path);
 }
 
-/** Whether a path is that of a daemon's discovery socket. */
+/** Whether a path refers to weft's read-only Docker API socket. */
 export function isDiscoverySocket(path: string): boolean {
   return path.endsWith(discoverySocketPath("/"));
 }

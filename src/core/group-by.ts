@@ -1,4 +1,4 @@
-/** Sorts values into lists by their keys, in the order of their first appearance. Node 20 lacks `Map.groupBy`. */
+/** Groups values by key, in order of first appearance. Node 20 has no `Map.groupBy`. */
 export function groupBy<T, Key>(values: Iterable<T>, keyOf: (value: T) => Key): Map<Key, [T, ...T[]]> {
   const groups = new Map<Key, [T, ...T[]]>();
   for (const value of values) {

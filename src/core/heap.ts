@@ -1,7 +1,7 @@
-/** A binary heap: it gives the least item in logarithmic time. `compare` is as in Array.sort(). */
+/** A binary min-heap with O(log n) push and pop. `compare` works as in Array.sort(). */
 export class Heap<T> {
   readonly #compare: (a: T, b: T) => number;
-  /** No item is less than its parent. The children of position i are at 2i + 1 and 2i + 2. */
+  /** Invariant: no item is less than its parent. The children of index i are at 2i + 1 and 2i + 2. */
   readonly #items: T[] = [];
 
   constructor(compare: (a: T, b: T) => number) {
@@ -17,7 +17,7 @@ export class Heap<T> {
     while (at > 0 && this.#swapIfLess(at, (at - 1) >> 1)) at = (at - 1) >> 1;
   }
 
-  /** Removes the least item, and returns it. */
+  /** Removes and returns the smallest item. */
   pop(): T | undefined {
     const [least, last] = [this.#items[0], this.#items.pop()];
     if (last === undefined || this.#items.length === 0) return least;

@@ -3,31 +3,28 @@ import { WeftError } from "./errors.ts";
 
 declare const idBrand: unique symbol;
 
-/** The id of a network, endpoint or sandbox: 64 lower-case hexadecimal digits, like Docker's. */
+/** A network, endpoint or sandbox ID: 64 lowercase hex digits, as in Docker. */
 export type Id = string & { readonly [idBrand]: true };
 
 const fullId = /^[0-9a-f]{64}$/;
 const idPrefix = /^[0-9a-f]{1,64}$/;
 
-/** Returns a new random id. */
+/** Generates a random ID. */
 export function newId(random: Random): Id {
   return Buffer.from(random.bytes(32)).toString("hex") as Id; // 32 bytes give 64 hex digits
 }
 
-/** Whether `text` is a complete id. */
+/** Whether `text` is a full-length ID. */
 export function isId(text: string): text is Id {
   return fullId.test(text);
 }
 
-/** Returns the first 12 digits, which are shown to people and used in names of links. */
+/** Returns the first 12 characters of an ID, for display and for interface names. */
 export function shortId(id: string): string {
   return id.slice(0, 12);
 }
 
-/**
- * Returns the id that begins with `prefix`, or undefined if there is none. Throws AMBIGUOUS_ID if there are several and
- * none is equal to `prefix`.
- */
+/** Finds an ID by exact match or unique prefix. Throws AMBIGUOUS_ID if several match. */
 export function findByPrefix(ids: Iterable<Id>, prefix: string): Id | undefined {
   if (!idPrefix.test(prefix)) return undefined;
   const matches: Id[] = [];
@@ -44,7 +41,7 @@ export function findByPrefix(ids: Iterable<Id>, prefix: string): Id | undefined 
   return matches[0];
 }
 
-/** The least number of an id's digits that select something to delete. */
+/** The minimum ID prefix length accepted for deletions. */
 const digitsToDelete = 4;
 
 const notFound = {
@@ -55,10 +52,7 @@ const notFound = {
   config: "SECRET_NOT_FOUND",
 } as const;
 
-/**
- * Throws that an object was not found if a user wants to delete it by fewer than four digits of its id.
- * They are probably a mistyped name.
- */
+/** Throws a not-found error when deleting by an ID prefix under 4 characters, likely a name typo. */
 export function refuseShortId(what: keyof typeof notFound, reference: string, name: string): void {
   if (reference === name || reference.length >= digitsToDelete) return;
   throw new WeftError(

@@ -1,4 +1,4 @@
-// What all folders use: ids, addresses, errors, the clock, events and jobs.
+// Shared primitives: IDs, addresses, errors, the clock, events and background jobs.
 // Start with errors.ts.
 // May import: no other folder.
 

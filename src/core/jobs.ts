@@ -2,46 +2,46 @@ import { setMaxListeners } from "node:events";
 import type { Clock, Random } from "./clock.ts";
 import { messageOf } from "./errors.ts";
 
-/** What all jobs of a daemon share. */
+/** Dependencies shared by all of a daemon's jobs. */
 export interface JobParts {
   readonly clock: Pick<Clock, "sleep">;
   readonly random: Random;
-  /** The part of a pino logger that jobs use. */
+  /** The subset of a pino logger that jobs use. */
   readonly log: Readonly<Record<"info" | "warn", (fields: object, message: string) => void>>;
 }
 
-/** A job whose last run has failed. */
+/** A job whose last run failed. */
 export interface FailingJob {
-  /** The part of weft that has the job, such as `cluster`. */
+  /** The component that owns the job, such as `cluster`. */
   readonly component: string;
   readonly name: string;
   readonly error: unknown;
 }
 
-/** The pauses of a job, in ms. */
+/** A job's run interval and backoff. */
 export interface Pace {
-  /** The pause after a run. Each further failure in a row doubles it. */
+  /** The delay between runs. Doubles with each consecutive failure after the first. */
   readonly pauseMs: number;
-  /** The limit of that growth. Default: 4000, or `pauseMs` if that is longer. */
+  /** The backoff cap. Default: 4000, or `pauseMs` if that is greater. */
   readonly longestPauseMs?: number;
 }
 
-/** With this pause, in ms, a cause that has gone is noticed before a node's heartbeat timeout ends. */
+/** Default backoff cap. Short enough for a job to recover before the node's heartbeat times out. */
 const longestPauseMs = 4000;
 
 /**
- * Runs all work that goes on in the background and that may fail for a while. A failure is logged once, listed by `weft doctor` and
- * the metrics, and tried again after growing pauses. A group of jobs ends together.
+ * Runs background jobs that can fail transiently. A failure is logged once, reported by `weft doctor` and in
+ * metrics, and retried with backoff. Jobs are stopped as a group.
  */
 export class Jobs {
   readonly parts: JobParts;
   readonly component: string;
-  /** After it has fired, no run of this group begins and no failure counts. */
+  /** Once aborted, the group starts no more runs and ignores failures. */
   readonly signal: AbortSignal;
-  /** All groups of a daemon share this set. */
+  /** Shared by all of the daemon's job groups. */
   readonly #failing: Set<Job>;
 
-  /** A daemon creates one runner. The other arguments are for {@link group}. */
+  /** Each daemon creates one root instance. The optional parameters are used by {@link group}. */
   constructor(
     parts: JobParts,
     component = "daemon",
@@ -54,9 +54,9 @@ export class Jobs {
     this.#failing = failing;
   }
 
-  /** Returns a group of jobs that ends when `signal` fires. The caller has to end it, also when this group ends. */
+  /** Creates a job group that stops when `signal` is aborted. Stopping the parent does not stop it. */
   group(signal: AbortSignal, component = this.component): Jobs {
-    setMaxListeners(0, signal); // each pause listens
+    setMaxListeners(0, signal); // one per sleeper
     const forget = () => {
       for (const job of this.#failing) if (job.group.signal === signal) this.#failing.delete(job);
     };
@@ -65,14 +65,14 @@ export class Jobs {
   }
 
   /**
-   * Returns a job that does not run yet. `name` is only for people. While the job `cause` fails, the failure of this job is no news,
-   * and is neither logged nor listed.
+   * Creates a job without starting it. `name` is for display. While the `cause` job is failing, this job's
+   * failures are expected, so they are neither logged nor listed.
    */
   add(name: string, { cause }: { readonly cause?: Job } = {}): Job {
     return new Job(this, name, cause, this.#failing);
   }
 
-  /** Returns the jobs of all groups whose last run has failed. */
+  /** Returns the jobs, across all groups, whose last run failed. */
   failing(): readonly FailingJob[] {
     return [...this.#failing]
       .filter(({ cause }) => cause?.failure === undefined)
@@ -80,19 +80,19 @@ export class Jobs {
   }
 }
 
-/** One piece of work in the background; see {@link Jobs}. No method rejects. */
+/** A single background job (see {@link Jobs}). Its methods never reject. */
 export class Job {
   readonly group: Jobs;
   readonly name: string;
   readonly cause: Job | undefined;
   readonly #failing: Set<Job>;
   #failure: unknown;
-  /** How many runs in a row have failed. */
+  /** The number of consecutive failures. */
   #failures = 0;
   #loggedReason: string | undefined;
-  /** Ends the current pause, or the next one if the job runs. */
+  /** Aborting this interrupts the current sleep, or skips the next one if the job is running. */
   #wake = new AbortController();
-  /** The limit of the next pause, in ms. */
+  /** Upper bound on the next sleep. */
   #dueInMs = Number.POSITIVE_INFINITY;
 
   constructor(group: Jobs, name: string, cause: Job | undefined, failing: Set<Job>) {
@@ -102,12 +102,12 @@ export class Job {
     this.#failing = failing;
   }
 
-  /** The error of the last run. Undefined if that run has succeeded. */
+  /** The error from the last run, or undefined if it succeeded. */
   get failure(): unknown {
     return this.#failure;
   }
 
-  /** Runs `work` once. Returns whether it has succeeded. */
+  /** Runs `work` once and returns whether it succeeded. */
   async attempt(work: () => unknown): Promise<boolean> {
     if (this.group.signal.aborted) return false;
     try {
@@ -120,12 +120,12 @@ export class Job {
     }
   }
 
-  /** Runs `work` until it succeeds once, or until the group ends. */
+  /** Retries `work` until it succeeds or the group is stopped. */
   async retry(pace: Pace, work: () => unknown): Promise<void> {
     while (!this.group.signal.aborted && !(await this.#run(work))) await this.#pause(pace);
   }
 
-  /** Runs `work` again and again, until the group ends. */
+  /** Runs `work` periodically until the group is stopped. */
   async repeat(pace: Pace, work: () => unknown): Promise<void> {
     while (!this.group.signal.aborted) {
       await this.#run(work);
@@ -133,17 +133,17 @@ export class Job {
     }
   }
 
-  /** Lets the next run begin at once. Calls during a run share the next run. */
+  /** Triggers the next run immediately. Calls made during a run are coalesced into one more run. */
   wake(): void {
     this.#wake.abort();
   }
 
-  /** Limits the pause after the current run, in ms. */
+  /** Schedules the next run at most `ms` after the current one. */
   runAgainIn(ms: number): void {
     this.#dueInMs = Math.max(0, ms);
   }
 
-  /** Forgets the last failure. A long run, such as a stream, calls this method after its first progress. */
+  /** Clears the failure state. Long-running work, such as a stream, calls this on first progress. */
   succeed(): void {
     if (this.#loggedReason !== undefined) this.group.parts.log.info(this.#logFields, "works again");
     this.#failure = undefined;
@@ -152,7 +152,7 @@ export class Job {
     this.#failing.delete(this);
   }
 
-  /** Notes a failure, and logs it unless its reason is the same as the last time. */
+  /** Records a failure and logs it, unless the message is the same as last time. */
   fail(error: unknown): void {
     if (this.group.signal.aborted) return;
     this.#failure = error ?? new Error("no reason was given");
@@ -182,7 +182,7 @@ export class Job {
     signal.removeEventListener("abort", wake);
   }
 
-  /** After a failure, chance takes up to half of the pause away. So nodes that have lost a manager together do not return together. */
+  /** Jitter shortens the backoff by up to half, so nodes that lose a manager don't retry in lockstep. */
   #pauseMs({ pauseMs, longestPauseMs: longest = Math.max(pauseMs, longestPauseMs) }: Pace): number {
     if (this.#failures === 0) return pauseMs;
     const [chance = 0] = this.group.parts.random.bytes(1);

@@ -1,9 +1,9 @@
-/** The most lists and objects that may lie within each other. weft's own messages have fewer than ten. */
+/** Maximum nesting depth of arrays and objects. weft's own messages use fewer than ten levels. */
 const mostDepth = 32;
 
 /**
- * Parses JSON that somebody else has written, as JSON.parse() does. Throws SyntaxError also if it is nested too deeply. The time to
- * check or print a nested list grows with the square of its depth: 8 kB cost a schema 15 ms.
+ * JSON.parse() for untrusted input. Also throws SyntaxError if the nesting is too deep, because validating or
+ * printing nested arrays is quadratic in depth: an 8 kB input takes 15 ms to validate.
  */
 export function parseForeignJson(text: string, reviver?: (key: string, value: unknown) => unknown): unknown {
   let depth = 0;

@@ -1,8 +1,8 @@
-/** Runs the tasks of each key one after the other. Tasks of different keys run side by side. */
+/** A per-key mutex. Tasks with the same key run serially, and different keys run concurrently. */
 export class KeyedLock {
   readonly #tails = new Map<string, Promise<unknown>>();
 
-  /** Runs `task` after all earlier tasks of `key` have ended, even if some have failed. Returns its result. */
+  /** Runs `task` once all earlier tasks for `key` have settled, and returns its result. */
   run<T>(key: string, task: () => Promise<T>): Promise<T> {
     const previous = this.#tails.get(key);
     const current = previous === undefined ? task() : previous.then(task, task);
@@ -15,12 +15,12 @@ export class KeyedLock {
   }
 }
 
-/** Runs one batch of each key at a time. The items that come during a batch share the next one. */
+/** Runs one batch at a time per key. Items added while a batch is running go into the next one. */
 export class KeyedBatches<Item> {
   readonly #lock = new KeyedLock();
   readonly #next = new Map<string, { readonly items: Item[]; readonly ended: Promise<void> }>();
 
-  /** Resolves or rejects when the batch with `item` has ended. All calls with one key have to give the same kind of `work`. */
+  /** Settles with the batch that contains `item`. All calls for a key must pass equivalent `work`. */
   add(key: string, item: Item, work: (items: readonly Item[]) => Promise<void>): Promise<void> {
     const next = this.#next.get(key);
     next?.items.push(item);
@@ -37,7 +37,7 @@ export class KeyedBatches<Item> {
   }
 }
 
-/** Limits how many tasks run at the same time. Further tasks wait in the order of their requests. */
+/** Limits the number of concurrent tasks. The rest wait in FIFO order. */
 export class ConcurrencyLimit {
   readonly #waiting: (() => void)[] = [];
   #free: number;
@@ -46,7 +46,7 @@ export class ConcurrencyLimit {
     this.#free = maxRunning;
   }
 
-  /** Runs `task` as soon as there is room. Returns its result. */
+  /** Runs `task` as soon as a slot is free, and returns its result. */
   async run<T>(task: () => Promise<T>): Promise<T> {
     if (this.#free > 0) this.#free--;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));

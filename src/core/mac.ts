@@ -5,14 +5,12 @@ import { WeftError } from "./errors.ts";
 
 declare const macBrand: unique symbol;
 
-/** An Ethernet address (EUI-48) as canonical text: lower case, with colons, `02:42:0a:00:00:02`. */
+/** A MAC address (EUI-48) in canonical form, lowercase with colons: `02:42:0a:00:00:02`. */
 export type MacAddress = string & { readonly [macBrand]: true };
 
 const macText = /^[0-9a-f]{2}([:-])([0-9a-f]{2}\1){4}[0-9a-f]{2}$/i;
 
-/**
- * Parses an address with colons or hyphens. Throws INVALID_MAC, also for multicast addresses and the all-zero address.
- */
+/** Parses a colon- or hyphen-separated MAC. Throws INVALID_MAC if malformed, multicast or all zero. */
 export function parseMac(text: string): MacAddress {
   const invalid = (why: string) =>
     new WeftError("INVALID_MAC", `invalid MAC address ${JSON.stringify(text)}: ${why}`);
@@ -25,7 +23,7 @@ export function parseMac(text: string): MacAddress {
 
 const hexOf = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 
-/** Returns the canonical text for six bytes. Throws INVALID_MAC for any other length. */
+/** Formats six bytes as a MAC address. Throws INVALID_MAC for any other length. */
 export function macFromBytes(bytes: Uint8Array): MacAddress {
   if (bytes.length !== 6) throw new WeftError("INVALID_MAC", `invalid MAC address of ${bytes.length} bytes`);
   let text = "";
@@ -33,24 +31,21 @@ export function macFromBytes(bytes: Uint8Array): MacAddress {
   return text as MacAddress;
 }
 
-/** Returns the six bytes of an address. */
 export function macToBytes(mac: MacAddress): Uint8Array {
   return Buffer.from(mac.replaceAll(":", ""), "hex");
 }
 
-/**
- * Returns a random unicast address that is locally administered (IEEE 802: the second bit of the first byte is set).
- */
+/** Returns a random, locally administered unicast address (IEEE 802: bit 0x02 of the first byte). */
 export function randomMac(random: Random): MacAddress {
   const bytes = Uint8Array.from(random.bytes(6));
   bytes[0] = ((bytes[0] ?? 0) & 0xfe) | 0x02;
   return macFromBytes(bytes);
 }
 
-/** The first four bytes of the MAC address that a node has in overlay networks. The last two are the node's number. */
+/** The first four bytes of a node's MAC on overlay networks. The last two are the node number. */
 export const nodeMacPrefix = 0x0257_0000;
 
-/** Returns the MAC address that a node's bridges of overlay networks have. `number` is the node's in the cluster. */
+/** Returns the MAC address of a node's overlay bridges, derived from its node number. */
 export function nodeMac(number: number): MacAddress {
   const bytes = Buffer.alloc(6);
   bytes.writeUInt32BE(nodeMacPrefix);
@@ -58,18 +53,18 @@ export function nodeMac(number: number): MacAddress {
   return macFromBytes(bytes);
 }
 
-/** Whether `mac` is the {@link nodeMac} of some number. */
+/** Whether `mac` is in the {@link nodeMac} range. */
 export function isNodeMac(mac: MacAddress): boolean {
   return Buffer.from(macToBytes(mac)).readUInt32BE() === nodeMacPrefix;
 }
 
-/** Returns the address of which `mac` is the {@link macFromIpv4}, or undefined if it has another form. */
+/** The inverse of {@link macFromIpv4}. Returns undefined for any other MAC address. */
 export function ipv4FromMac(mac: MacAddress): Ipv4 | undefined {
   return mac.startsWith("02:42:") ? parseIpv4(macToBytes(mac).subarray(2).join(".")) : undefined;
 }
 
 /**
- * Returns 02:42 and the four bytes of the address, as Docker does (moby: libnetwork/netutils/utils.go,
+ * Returns 02:42 followed by the four IP bytes, as Docker does (moby: libnetwork/netutils/utils.go,
  * GenerateMACFromIP).
  */
 export function macFromIpv4(address: Ipv4): MacAddress {
@@ -77,8 +72,8 @@ export function macFromIpv4(address: Ipv4): MacAddress {
 }
 
 /**
- * Returns 06 and five bytes of a hash of the address, which no {@link macFromIpv4} equals. For ten thousand addresses,
- * the probability that two get the same MAC address is 1 in 20,000.
+ * Returns 06 followed by five bytes of the address's hash, so it never collides with {@link macFromIpv4}.
+ * Among 10,000 addresses, the chance of any collision is about 1 in 20,000.
  */
 export function macFromIpv6(address: Ipv6): MacAddress {
   const hash = createHash("sha256").update(addressToBytes(address)).digest();

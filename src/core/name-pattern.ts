@@ -1,6 +1,6 @@
 /**
- * Whether a pattern such as `*.example.org` stands for a DNS name.
- * Both are in lower case, without a final dot. A backslash marks a dot within a label.
+ * Whether a DNS name matches a pattern such as `*.example.org`. Both must be lowercase with no trailing dot.
+ * A backslash escapes a dot inside a label.
  */
 export function matchesName(pattern: string, name: string): boolean {
   if (!pattern.startsWith("*")) return pattern === name;

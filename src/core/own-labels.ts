@@ -1,8 +1,8 @@
-/** The label with the name of the stack that a service, a network or a container belongs to. A stack has no record of its own. */
+/** Label holding the stack name of a service, network or container. Stacks exist only as labels. */
 export const stackLabel = "weft.stack";
 
-/** The label with the name of the service whose task a container is. */
+/** Label holding the service name of a task's container. */
 export const serviceLabel = "weft.service";
 
-/** The label with the id of the task that a container runs. */
+/** Label holding the task ID of a task's container. */
 export const taskLabel = "weft.task";

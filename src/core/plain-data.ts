@@ -1,9 +1,9 @@
 import { types } from "node:util";
 
 /**
- * Returns a text for plain data. Two values are deeply equal exactly if their texts are equal. The text is JSON with
- * sorted object keys and without undefined members. Values that JSON lacks have a notation that is not valid JSON: `5n`
- * for a bigint, `x"00ff"` for bytes, `NaN`, `undefined`. Throws TypeError for a secret key (KeyObject).
+ * Serializes plain data so that two values produce the same string if and only if they are deeply equal. The
+ * output is JSON with sorted keys and no undefined properties, extended for values that JSON cannot
+ * represent: `5n` for a bigint, `x"00ff"` for bytes, `NaN` and `undefined`. Throws TypeError for a KeyObject.
  */
 export function canonicalJson(value: unknown): string {
   if (typeof value === "bigint") return `${value}n`;
@@ -21,10 +21,7 @@ export function canonicalJson(value: unknown): string {
   return JSON.stringify(value) ?? "undefined";
 }
 
-/**
- * Whether two values have the same {@link canonicalJson}. It does not create the texts, because plans compare thousands
- * of objects.
- */
+/** Like comparing {@link canonicalJson} output, but fast enough for thousands of objects per plan. */
 export function deepEqual(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (typeof a !== "object" || typeof b !== "object" || a === null || b === null)
@@ -56,14 +53,14 @@ function equalMembers(a: Members, b: Members): boolean {
   return defined === 0;
 }
 
-/** Returns a copy of `value` without undefined members, so that absent and undefined members compare equal. */
+/** Returns a copy of `value` without undefined properties, so missing and undefined compare equal. */
 export function compact<T extends object>(value: T): Compact<T> {
   const copy: Record<string, unknown> = {};
   for (const key in value) if (value[key] !== undefined) copy[key] = value[key];
-  return copy as Compact<T>; // undefined members were left out
+  return copy as Compact<T>; // undefined values were dropped
 }
 
-/** `T` with optional members in place of members that may be undefined. */
+/** `T` with its possibly undefined properties made optional. */
 export type Compact<T> = {
   readonly [K in keyof T as undefined extends T[K] ? never : K]: T[K];
 } & { readonly [K in keyof T as undefined extends T[K] ? K : never]?: Exclude<T[K], undefined> };

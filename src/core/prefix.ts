@@ -13,10 +13,10 @@ import { WeftError } from "./errors.ts";
 declare const prefixBrand: unique symbol;
 declare const interfaceBrand: unique symbol;
 
-/** A network in CIDR notation, `10.0.0.0/24`: canonical text, without host bits. */
+/** A subnet in canonical CIDR notation with no host bits set, such as `10.0.0.0/24`. */
 export type Prefix = string & { readonly [prefixBrand]: true };
 
-/** An address with its prefix length, `10.0.0.2/24`, as links have it. Canonical text. */
+/** An interface address with its prefix length, in canonical form, such as `10.0.0.2/24`. */
 export type InterfaceAddress = string & { readonly [interfaceBrand]: true };
 
 const lengthText = /^(0|[1-9][0-9]{0,2})$/;
@@ -39,9 +39,7 @@ function split(text: string): { address: IpAddress; length: number } {
   return { address, length };
 }
 
-/**
- * Parses a network in CIDR notation. Throws INVALID_PREFIX. If host bits are set, the message has the correct prefix.
- */
+/** Parses a CIDR subnet. Throws INVALID_PREFIX, suggesting the right prefix if host bits are set. */
 export function parsePrefix(text: string): Prefix {
   const { address, length } = split(text);
   const prefix = prefixOf(address, length);
@@ -57,12 +55,11 @@ export function parseInterfaceAddress(text: string): InterfaceAddress {
   return interfaceAddress(address, length);
 }
 
-/** Joins an address and a prefix length. */
 export function interfaceAddress(address: IpAddress, length: number): InterfaceAddress {
   return `${address}/${length}` as InterfaceAddress; // both parts are canonical
 }
 
-/** Returns the network of `length` bits that contains `address`. */
+/** Returns the subnet with the given prefix length that contains `address`. */
 export function prefixOf(address: IpAddress, length: number): Prefix {
   const family = familyOf(address);
   const hostBits = BigInt(bitsOf(family) - length);
@@ -72,7 +69,7 @@ export function prefixOf(address: IpAddress, length: number): Prefix {
 
 /** Returns the address part of a prefix or interface address. */
 export function addressPart(cidr: Prefix | InterfaceAddress): IpAddress {
-  return cidr.slice(0, cidr.indexOf("/")) as IpAddress; // canonical text has a canonical address
+  return cidr.slice(0, cidr.indexOf("/")) as IpAddress; // the input is already canonical
 }
 
 /** Returns the prefix length, in bits. */
@@ -85,7 +82,7 @@ export function networkOf(address: InterfaceAddress): Prefix {
   return prefixOf(addressPart(address), lengthOf(address));
 }
 
-/** Returns the number of addresses in the prefix, including the network and the broadcast address. */
+/** Returns the number of addresses in the prefix, including the network and broadcast addresses. */
 export function sizeOf(prefix: Prefix): bigint {
   return 1n << BigInt(bitsOf(familyOf(prefix)) - lengthOf(prefix));
 }
@@ -100,7 +97,7 @@ export function lastAddress(prefix: Prefix): IpAddress {
   return addressFromBigInt(familyOf(prefix), addressToBigInt(addressPart(prefix)) + sizeOf(prefix) - 1n);
 }
 
-/** The first and the last address of a prefix as integers, for frequent comparisons. */
+/** A prefix's first and last addresses as integers, for fast comparisons. */
 export interface PrefixRange {
   readonly family: Family;
   readonly first: bigint;
@@ -111,7 +108,6 @@ export interface PrefixRange {
 const ranges = new Map<Prefix, PrefixRange>();
 const maxRanges = 16_384;
 
-/** Returns the range of a prefix. */
 export function rangeOf(prefix: Prefix): PrefixRange {
   const known = ranges.get(prefix);
   if (known !== undefined) return known;
@@ -130,13 +126,13 @@ export function contains(prefix: Prefix, address: IpAddress): boolean {
   return first <= value && value <= last;
 }
 
-/** Whether `inner` is equal to `outer`, or a part of it. */
+/** Whether `inner` is equal to or contained in `outer`. */
 export function containsPrefix(outer: Prefix, inner: Prefix): boolean {
   const [o, i] = [rangeOf(outer), rangeOf(inner)];
   return o.family === i.family && o.first <= i.first && i.last <= o.last;
 }
 
-/** Whether the prefixes share an address. One of them then contains the other. */
+/** Whether two prefixes overlap, which implies that one contains the other. */
 export function overlaps(a: Prefix, b: Prefix): boolean {
   return rangesOverlap(rangeOf(a), rangeOf(b));
 }

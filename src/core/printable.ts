@@ -1,5 +1,5 @@
 /**
- * Characters that could control a terminal, or make a line of a log look like two lines or like another text: control
- * characters, line ends, marks that change the direction of text, and what stands for invalid Unicode.
+ * Characters that could manipulate a terminal or spoof log lines: control characters, line separators,
+ * bidirectional controls, lone surrogates and U+FFFD.
  */
 export const unprintable = /[\p{Cc}\p{Cs}\p{Zl}\p{Zp}\p{Bidi_Control}\ufffd]/u;

@@ -1,7 +1,7 @@
 const hour = 1;
 const day = 24 * hour;
 
-/** The units of long durations in hours, each with the first duration that is too long for it. */
+/** Display units for long durations. Each is used for durations shorter than `end` hours. */
 const longUnits = [
   { name: "hours", hours: hour, end: 2 * day },
   { name: "days", hours: day, end: 14 * day },
@@ -10,8 +10,8 @@ const longUnits = [
 ] as const;
 
 /**
- * A duration in words: `3 minutes`, `About an hour`, `2 weeks`. Docker's tables use the same words (`HumanDuration` in
- * docker/go-units, duration.go). A negative duration counts as 0.
+ * Formats a duration as `3 minutes`, `About an hour` or `2 weeks`, matching Docker (`HumanDuration` in
+ * docker/go-units, duration.go). Negative durations are treated as 0.
  */
 export function durationText(durationMs: number): string {
   const seconds = Math.floor(durationMs / 1000);
@@ -35,21 +35,21 @@ const msPerUnit: Readonly<Record<string, number>> = {
   d: 86_400_000,
 };
 
-/** Reads a duration such as `90s` or `1h30m`. Returns ms, or undefined if `text` is not a duration. */
+/** Parses a duration such as `90s` or `1h30m` into ms. Returns undefined if it is invalid. */
 export function parseDuration(text: string): number | undefined {
   if (!/^(\d+(\.\d+)?(ms|[smhd]))+$/.test(text)) return undefined;
   const parts = [...text.matchAll(/([\d.]+)(ms|[smhd])/g)];
   return parts.reduce((sum, [, number, unit = ""]) => sum + Number(number) * (msPerUnit[unit] ?? 0), 0);
 }
 
-/** Reads a size such as `4096`, `64k`, `1.5G` or `10MiB`. Each unit is 1024 times the one before. Returns bytes, or undefined. */
+/** Parses a size such as `4096`, `64k` or `1.5GiB` into bytes (base 1024). Undefined if invalid. */
 export function parseByteSize(text: string): number | undefined {
   const [, number, unit = "b"] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/i.exec(text) ?? [];
   const bytes = Math.floor(Number(number) * 1024 ** "bkmgt".indexOf(unit.toLowerCase()));
   return Number.isSafeInteger(bytes) ? bytes : undefined;
 }
 
-/** Returns a size as Docker's tables have it, in powers of 1000: `12.5MB`. */
+/** Formats a size in decimal units as Docker does, such as `12.5MB`. */
 export function byteSizeText(bytes: number): string {
   const rounded = Number(bytes.toPrecision(3));
   const power = Math.min(4, Math.floor(Math.log10(Math.max(1, rounded)) / 3));

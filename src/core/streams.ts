@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { type Duplex, PassThrough, type Readable, type Writable } from "node:stream";
 
-/** A piece of a process's output. */
+/** A chunk of process output. */
 export interface OutputPiece {
   readonly stream: "stdout" | "stderr";
   readonly text: Uint8Array;
@@ -13,22 +13,22 @@ export interface TerminalSize {
   readonly rows: number;
 }
 
-/** A process in a container, as the client that is connected to it sees it. */
+/** A client's handle to a process in a container. */
 export interface AttachedProcess {
-  /** Its standard input. */
+  /** The process's stdin. */
   readonly input: Writable;
-  /** Yields its output until it has ended. Has to be iterated, and only once. */
+  /** Yields output until the process exits. Must be consumed exactly once. */
   output(): AsyncIterable<OutputPiece>;
-  /** Resolves with the exit status, or with null if that is unknown. Rejects if the process cannot start. */
+  /** Resolves with the exit code, or null if unknown. Rejects if the process cannot start. */
   exitStatus(): Promise<number | null>;
-  /** Only for a process with a terminal. */
+  /** Only applies to a process with a TTY. */
   resize(size: TerminalSize): Promise<void> | void;
   kill(signal: NodeJS.Signals): Promise<void> | void;
-  /** Disconnects. A container's command goes on, and a program that the client has added ends. Can be called at any time. */
+  /** Detaches. The main process keeps running, but an exec process is stopped. Always safe to call. */
   leave(): Promise<void> | void;
 }
 
-/** Yields the pieces of two streams as they come. If the reader stops early, the rest is dropped, so that the writer can end. */
+/** Merges stdout and stderr. If the reader stops early, the rest is discarded so writers can exit. */
 export function mergedOutput(stdout: Readable, stderr: Readable): AsyncIterable<OutputPiece> {
   const pieces = new PassThrough({ objectMode: true, highWaterMark: 1 });
   const copy = async (stream: OutputPiece["stream"], source: Readable) => {
@@ -42,7 +42,7 @@ export function mergedOutput(stdout: Readable, stderr: Readable): AsyncIterable<
   return pieces;
 }
 
-/** Resolves when a stream takes data again, or has closed. */
+/** Resolves when the stream drains or closes. */
 export function drained(stream: Writable): Promise<void> {
   return new Promise((resolve) => {
     const settle = () => {
@@ -55,8 +55,8 @@ export function drained(stream: Writable): Promise<void> {
 }
 
 /**
- * Copies a stream, no faster than `target` takes it. Ends `target` only if `source` has ended in order. A stream of HTTP/2 also emits
- * `end` when its connection breaks, and the reader must not take half of its input for all.
+ * Pipes a stream with backpressure, ending `target` only if `source` ended cleanly. An HTTP/2 stream also
+ * emits `end` when its connection drops, and the reader must not mistake truncated input for complete input.
  */
 export function copyStream(source: Readable, target: Writable): void {
   const end = () => void (source.destroyed || target.end());
@@ -64,7 +64,7 @@ export function copyStream(source: Readable, target: Writable): void {
   else source.once("end", end).pipe(target, { end: false });
 }
 
-/** Copies between two connections. Each direction can end by itself. Calls `onBreak` if a connection closes before both have ended. */
+/** Proxies between two connections, allowing half-close. Calls `onBreak` if either closes early. */
 export function splice(one: Duplex, other: Duplex, onBreak: () => void): void {
   for (const [source, target] of [
     [one, other],
@@ -72,7 +72,7 @@ export function splice(one: Duplex, other: Duplex, onBreak: () => void): void {
   ] as const) {
     source.on("error", () => {}); // `close` follows
     source.once("close", () => {
-      // A stream of HTTP/2 that breaks ends its own output. So only the target can tell whether it has sent all.
+      // An aborted HTTP/2 stream ends its own writable side, so check the target to see if all was sent.
       if (!target.readableEnded || !target.writableEnded || !source.writableFinished) onBreak();
     });
     copyStream(source, target);
@@ -80,9 +80,9 @@ export function splice(one: Duplex, other: Duplex, onBreak: () => void): void {
   if (one.destroyed || other.destroyed) onBreak();
 }
 
-/** Closes a TCP connection with a reset, which tells the other end that data may be missing. */
+/** Closes a TCP connection with RST, signaling to the peer that data may have been lost. */
 export function resetSocket(socket: Socket): void {
   if (socket.destroyed || socket.writableEnded)
-    socket.destroy(); // Node would keep the descriptor if a reset follows the end
+    socket.destroy(); // Node leaks the fd if a reset follows end()
   else socket.resetAndDestroy();
 }

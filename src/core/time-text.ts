@@ -1,14 +1,14 @@
 import { WeftError } from "./errors.ts";
 import { parseDuration } from "./quantities.ts";
 
-/** A time as the API writes it, or an empty text for undefined. `at` is ms since 1970. */
+/** Formats a Unix time in ms as an RFC 3339 timestamp for the API. Returns "" for undefined. */
 export function timeText(at: number | undefined): string {
   return at === undefined ? "" : new Date(at).toISOString();
 }
 
 /**
- * Reads a time that a client gave: RFC 3339, seconds since 1970, or a duration before `now`, such as `10m` or `1h30m`.
- * Returns ms since 1970. Throws INVALID_OPTION, which calls the time `what`.
+ * Parses an RFC 3339 timestamp, Unix seconds, or a duration before `now` such as `10m` or `1h30m`. Returns
+ * Unix time in ms. Throws INVALID_OPTION, using `what` as the option name.
  */
 export function parseTime(what: string, text: string, now: number): number {
   if (/^\d+(\.\d+)?$/.test(text)) return Number(text) * 1000;

@@ -2,7 +2,7 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } fro
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** A deleted file that another program can open by {@link path}. It disappears with this process. */
+/** An unlinked temp file that other processes can open via {@link path} until this one exits. */
 export class UnnamedFile {
   readonly #fd: number;
 

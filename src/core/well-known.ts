@@ -1,24 +1,23 @@
-/** The address at which sandboxes reach weft's resolver. Docker uses the same. */
+/** The address of the embedded DNS resolver inside containers, the same as in Docker. */
 export const resolverAddress = "127.0.0.11";
 
-/** The domain of the full names, NAME.NETWORK.weft.internal. ICANN keeps `internal` for private use. */
+/** The domain for FQDNs like NAME.NETWORK.weft.internal. ICANN reserves `internal` for private use. */
 export const weftDomain = "weft.internal";
 
 /**
- * Where the host's own programs get the names of exposed networks. Only root can bind the port, so no user can answer while the daemon
- * restarts. It is not 53, because dnsmasq and published ports take that port at all addresses. The server answers `name` with its
- * address, and so shows that a query has reached it.
+ * The DNS server that resolves exposed networks for host processes. The port is privileged, so other users
+ * can't impersonate the server during a daemon restart. It is not 53, because dnsmasq and published ports
+ * bind that on all addresses. `name` resolves to the server's own address, as a reachability check.
  */
 export const hostResolver = { address: "127.0.0.77", port: 153, name: `resolver.${weftDomain}` } as const;
 
 /**
- * The link for which systemd-resolved asks {@link hostResolver}. It carries no packet. No machine chooses the address for itself
- * (RFC 3927 §2.1).
+ * The placeholder link that registers {@link hostResolver} with systemd-resolved. It carries no traffic. Its
+ * address is in a range excluded from link-local autoconfiguration (RFC 3927 §2.1).
  */
 export const resolverLink = { name: "weft-dns", peer: "weft-dns-peer", address: "169.254.255.77" } as const;
 
-/** The numbers of transport protocols in IP headers, as in /etc/protocols. */
+/** IP protocol numbers, as in /etc/protocols. */
 export const protocolNumbers = { tcp: 6, udp: 17, sctp: 132 } as const;
 
-/** One of {@link protocolNumbers}. */
 export type ProtocolNumber = (typeof protocolNumbers)[keyof typeof protocolNumbers];

@@ -2,38 +2,31 @@ import { Worker } from "node:worker_threads";
 import type { ErrorCode } from "./error-catalogue.ts";
 import { isWeftError, messageOf, WeftError } from "./errors.ts";
 
-/** A request to a worker thread. The answer repeats `call`. */
+/** A request to a worker thread. The response echoes the `call` ID. */
 export type WorkerCall<Request> = Request & { readonly call: number };
 
-/**
- * A message from a worker thread. An error is sent as its code and text, because its class would be lost between
- * threads.
- */
+/** A message from a worker. Errors are sent as code and message, since cloning loses their class. */
 export type WorkerReply<Result, News = never> =
   | { readonly kind: "ready" }
   | { readonly kind: "news"; readonly news: News }
   | { readonly kind: "done"; readonly call: number; readonly result: Result }
   | { readonly kind: "failed"; readonly call: number; readonly code: ErrorCode; readonly message: string };
 
-/** Returns the answer to a call that failed with `error`. */
+/** Builds the response for a call that failed with `error`. */
 export function failedCall(call: number, error: unknown): WorkerReply<never> {
   const code = isWeftError(error) ? error.code : "INTERNAL";
   return { kind: "failed", call, code, message: messageOf(error) };
 }
 
-/** Options of a {@link WorkerThread}. */
 export interface WorkerThreadInit<News> {
-  /** Names the thread in error messages and debuggers. */
+  /** The thread name shown in error messages and debuggers. */
   readonly name: string;
   readonly workerData?: unknown;
-  /** Called after each message to the thread. It wakes a thread that does not wait in Node's event loop. */
+  /** Called after posting messages, to wake a thread that blocks outside Node's event loop. */
   readonly wake?: () => void;
-  /** Called for each message that the thread sends unasked. */
+  /** Called for each unsolicited message from the thread. */
   readonly onNews?: (news: News) => void;
-  /**
-   * Called when the thread has exited. `crash` is the reason, or undefined if the thread was closed or has never been
-   * ready.
-   */
+  /** Called when the thread exits. `crash` is undefined if it was closed or never became ready. */
   readonly onExit: (crash: WeftError | undefined) => void;
 }
 
@@ -43,12 +36,12 @@ interface PendingCall<Result> {
 }
 
 /**
- * Runs a program in a worker thread and exchanges messages with it. The program posts {@link WorkerReply} messages:
- * "ready" once, then an answer to each call. It receives arrays that contain {@link WorkerCall} and `Notice` messages
- * in the order in which they were sent.
+ * Runs a script in a worker thread and makes RPCs to it. The script posts {@link WorkerReply} messages:
+ * "ready" once, then a response to each call. It receives ordered batches of {@link WorkerCall} and `Notice`
+ * messages.
  *
- * The thread keeps the process alive only while it starts and while calls are pending. After the thread has exited or
- * {@link close} was called, every method fails with the reason.
+ * The thread keeps the process alive only during startup and while calls are pending. After it exits or
+ * {@link close} is called, further calls fail with the reason.
  */
 export class WorkerThread<Request extends object, Result, Notice extends object = never, News = never> {
   /** Resolves when the thread is ready. Rejects with INTERNAL if the thread cannot start. */
@@ -68,7 +61,7 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
     this.#worker = new Worker(program, {
       workerData: init.workerData,
       name: init.name,
-      // Do not pass the flags of the process on: with some of them, such as --input-type, the worker cannot start.
+      // Don't inherit the process's flags: some, such as --input-type, prevent the worker from starting.
       execArgv: [],
       // With tracking, Node warns when a thread closes a descriptor that another thread opened.
       trackUnmanagedFds: false,
@@ -83,7 +76,7 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
     return this.#over !== undefined;
   }
 
-  /** Sends a request and returns the thread's answer. */
+  /** Sends a request and returns the thread's response. */
   call(request: Request): Promise<Result> {
     if (this.#over !== undefined) return Promise.reject(this.#over);
     return new Promise((resolve, reject) => {
@@ -94,13 +87,13 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
     });
   }
 
-  /** Sends a message that gets no answer. */
+  /** Sends a one-way message. */
   notify(notice: Notice): void {
     if (this.#over !== undefined) throw this.#over;
     this.#send(notice);
   }
 
-  /** Sends `last`, a request to release all resources. Ends the thread after the answer, and waits until it has exited. */
+  /** Sends `last` as a final cleanup request, then terminates the thread and waits for it to exit. */
   async close(last: Request): Promise<void> {
     if (this.#over === undefined) {
       const answered = this.call(last);
@@ -111,10 +104,10 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
     await this.#exited;
   }
 
-  /** Sends all messages of one turn of the event loop together, which costs hardly more than sending one. */
+  /** Batches the messages sent in one tick, since a batch costs little more than a single message. */
   #send(message: WorkerCall<Request> | Notice): void {
     if (this.#outbox.push(message) > 1) return;
-    // Later than in a microtask, a program could ask for a name before the thread knows that the name has changed.
+    // Flush in a microtask. Any later, a DNS query could reach the thread before a record update does.
     queueMicrotask(() => {
       this.#worker.postMessage(this.#outbox);
       this.#outbox = [];

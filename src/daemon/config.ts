@@ -16,8 +16,8 @@ const bridgeAddress = z
   );
 
 /**
- * The daemon's configuration, one JSON file. A key that Docker's daemon.json has too means the same there
- * (https://docs.docker.com/reference/cli/dockerd/#daemon-configuration-file). Keys that only weft has begin with
+ * The schema of the daemon's JSON config file. Keys shared with Docker's daemon.json have the same meaning
+ * (https://docs.docker.com/reference/cli/dockerd/#daemon-configuration-file). weft-specific keys start with
  * `weft-`.
  */
 export const DaemonConfig = z.strictObject({
@@ -153,10 +153,10 @@ export const DaemonConfig = z.strictObject({
 });
 export type DaemonConfig = z.infer<typeof DaemonConfig>;
 
-/** The configuration of a host without a configuration file. */
+/** The configuration used when there is no config file. */
 export const defaultConfig: DaemonConfig = DaemonConfig.parse({});
 
-/** Reads a configuration file. Throws INVALID_CONFIG with the key and the valid values. */
+/** Reads a config file. Throws INVALID_CONFIG, listing each invalid key and what it accepts. */
 export function readConfig(path: string): DaemonConfig {
   let text: string;
   try {
@@ -167,7 +167,7 @@ export function readConfig(path: string): DaemonConfig {
   return parseConfig(text, path);
 }
 
-/** Parses a configuration. `where` names it in messages. Throws INVALID_CONFIG. */
+/** Parses a JSON config. `where` identifies the source in error messages. Throws INVALID_CONFIG. */
 export function parseConfig(text: string, where: string): DaemonConfig {
   let value: unknown;
   try {
@@ -192,7 +192,7 @@ function issueText(issue: z.core.$ZodIssue): string {
   return path === "" ? issue.message : `${path}: ${issue.message}`;
 }
 
-/** Returns a function that is true for texts which `parse` accepts. */
+/** Turns a parser that throws into a predicate. */
 function isAcceptedBy(parse: (text: string) => unknown): (text: string) => boolean {
   return (text) => {
     try {
@@ -204,7 +204,7 @@ function isAcceptedBy(parse: (text: string) => unknown): (text: string) => boole
   };
 }
 
-/** Returns the options of the controller for a configuration. */
+/** Converts the daemon config to controller options. */
 export function controllerOptions(config: DaemonConfig): Omit<ControllerOptions, "root"> {
   return {
     defaultAddressPools: config["default-address-pools"],
@@ -235,7 +235,7 @@ export function predefinedNetworks(config: DaemonConfig): PredefinedNetworks {
   return { bridge: { ...present, icc, ipv6, "ip-masq": config["ip-masq"] } };
 }
 
-/** Returns the folders in which the configuration wants a file for each network. */
+/** Returns the configured directories for CNI and netavark network files. */
 export function engineFoldersOf(config: DaemonConfig): EngineFolders {
   return { cni: config["weft-cni-dir"], netavark: config["weft-netavark-dir"] };
 }

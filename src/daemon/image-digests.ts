@@ -3,10 +3,10 @@ import { digestByDocker, type HostEngines } from "../engines/index.ts";
 import { type Images, parseImageName } from "../images/index.ts";
 import type { DigestOf } from "../services/index.ts";
 
-/** How long a deployment waits for a registry, in ms. */
+/** How long a deployment waits for a registry to respond. */
 const registryWithinMs = 10_000;
 
-/** Returns how this host finds the digest of a service's image: by the program that would also pull it here. */
+/** Returns a function that resolves an image's digest via Docker or weft, whichever would pull it. */
 export function imageDigests(
   images: Pick<Images, "isHomemade" | "digestOf">,
   engines: Pick<HostEngines, "docker">,

@@ -1,4 +1,4 @@
-// The daemon: it reads its configuration, puts the parts together, and serves the API.
+// The daemon: reads the config, wires up the components, and serves the API.
 // Start with run-daemon.ts.
 // May import: discovery, channels, services, secrets, explain, engines, networks, containers, images, volumes, cluster, api, runtime, cnm, drivers, ports, facts, kernel, core.
 

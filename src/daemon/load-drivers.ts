@@ -7,14 +7,14 @@ import { type Driver, type DriverKit, driverKit } from "../drivers/index.ts";
 
 const isFunction = (value: unknown) => typeof value === "function";
 const DriverModule = z.object({ default: z.custom<(kit: DriverKit) => unknown>(isFunction) });
-/** Enough of a driver to tell it from something else. */
+/** A minimal shape check for driver objects. */
 const Outline = z.object({
   name: z.string().min(1),
   capabilities: z.object({}),
   planEndpoint: z.custom(isFunction),
 });
 
-/** Returns the drivers of the modules at `paths`. Throws INVALID_CONFIG. */
+/** Loads driver modules from `paths`. Throws INVALID_CONFIG. */
 export function loadDrivers(paths: readonly string[]): readonly Driver[] {
   return paths.map((path) => {
     const refusal = (why: string, cause?: unknown) =>
@@ -27,17 +27,17 @@ export function loadDrivers(paths: readonly string[]): readonly Driver[] {
     }
     if (!Outline.safeParse(driver).success)
       throw refusal("its default export should be a function that returns a driver");
-    return driver as Driver; // the schema's copy would lack the other methods
+    return driver as Driver; // zod's output would drop the other methods
   });
 }
 
-/** Saves the paths of the driver modules for a purge, which has no configuration file. */
+/** Saves the driver module paths for purge, which runs without the config file. */
 export function saveDriverPaths(root: string, paths: readonly string[]): void {
   const file = join(root, "drivers.json");
   if (paths.length > 0 || existsSync(file)) writeFileSync(file, JSON.stringify(paths), { mode: 0o600 });
 }
 
-/** Returns the saved paths of the modules that still exist. A purge reports the networks of the others as leftovers. */
+/** Returns saved paths that still exist. Purge reports networks of missing drivers as leftovers. */
 export function savedDriverPaths(root: string): readonly string[] {
   const file = join(root, "drivers.json");
   const saved = existsSync(file) ? readFileSync(file, "utf8") : ""; // a full disk can also leave it empty

@@ -3,7 +3,7 @@ import { format } from "node:util";
 import { pino } from "pino";
 import type { DaemonLog } from "../core/index.ts";
 
-/** The names of fields that are never written. */
+/** Fields that are redacted from the log. */
 const secrets = [
   "Env",
   "environment",
@@ -15,13 +15,10 @@ const secrets = [
   "*.key",
 ];
 
-/** The most bytes of unwritten lines to keep while the log cannot be written. Further lines are lost. */
+/** Maximum bytes to buffer while the log is unwritable. Lines beyond that are dropped. */
 const longestBacklog = 256 * 1024;
 
-/**
- * Opens the daemon's log on standard error. The daemon continues if the log cannot be written, such as on a full disk
- * or after its terminal has closed.
- */
+/** Opens the daemon's log on stderr. Write errors, as on a full disk or closed TTY, are ignored. */
 export function openLog(level: string): DaemonLog {
   const destination = pino.destination({ dest: 2, sync: true, maxLength: longestBacklog });
   destination.on("error", () => {}); // there is nowhere to report the error
@@ -38,8 +35,8 @@ export function openLog(level: string): DaemonLog {
 }
 
 /**
- * Leads what libraries print on the console into the log, which would otherwise have lines that are not JSON. lmdb prints the error of
- * each commit that fails.
+ * Redirects console output from libraries to the logger, so that every log line is JSON. For example, lmdb
+ * prints an error for each failed commit.
  */
 export function captureConsole(log: DaemonLog): void {
   const levels = { error: "error", warn: "warn", log: "info", info: "info", debug: "debug" } as const;
@@ -53,8 +50,9 @@ export function captureConsole(log: DaemonLog): void {
 const maxLogBytes = 5 * 1024 * 1024;
 
 /**
- * Moves the contents of a full log file to `path.1`. The file is truncated rather than renamed because it is the
- * daemon's standard error. Logging is synchronous, so no line is written between the copy and the truncation.
+ * Moves the contents of a full log file to `path.1`. The file is truncated rather than renamed because it is
+ * the daemon's standard error. Logging is synchronous, so no line is written between the copy and the
+ * truncation.
  */
 export function rotateDaemonLog(path: string): void {
   if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) < maxLogBytes) return;

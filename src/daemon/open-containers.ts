@@ -10,7 +10,7 @@ import { Volumes } from "../volumes/index.ts";
 import type { DaemonConfig } from "./config.ts";
 
 interface ContainerSurroundings {
-  /** The daemon's root folder, without symbolic links. */
+  /** The daemon's root directory, with symlinks resolved. */
   readonly root: string;
   readonly controller: Controller;
   readonly registry: ContainerRegistry;
@@ -25,8 +25,8 @@ interface ContainerSurroundings {
 }
 
 /**
- * Opens the parts that run weft's own containers, and reconnects to the containers of an earlier daemon. Adds to `undo`
- * the functions that close these parts.
+ * Initializes the built-in container runtime and reattaches to containers started by a previous daemon.
+ * Appends cleanup functions to `undo`.
  */
 export async function openContainers(surroundings: ContainerSurroundings, undo: (() => unknown)[]) {
   const { root, controller, registry, docker, discovery, events, config, clock, random, jobs, log } =

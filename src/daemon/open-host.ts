@@ -67,18 +67,15 @@ import { planRequest } from "./operations/planner.ts";
 interface HostOptions extends Folders {
   /** Path of the configuration file. Default: no file. */
   readonly config?: string | undefined;
-  /**
-   * Set to remove everything. The predefined networks then stay as they are, because the configuration with their
-   * settings is unknown.
-   */
+  /** Set when opening for a purge. Predefined networks are not updated, as their config is unknown. */
   readonly purges?: true;
   /** Called when a plugin fails to remove something. */
   readonly onLeftover?: (message: string) => void;
-  /** Whether the daemon was told that the host shuts down. */
+  /** Whether the daemon has been notified that the host is shutting down. */
   readonly isShuttingDown?: () => boolean;
 }
 
-/** A host in its stored state, without the HTTP server. */
+/** A fully restored daemon, without the HTTP server. */
 export interface OpenHost {
   readonly service: HostService;
   readonly controller: Controller;
@@ -88,24 +85,24 @@ export interface OpenHost {
   readonly metrics: DaemonMetrics;
   readonly log: DaemonLog;
   readonly config: DaemonConfig;
-  /** What the host lacks after its start. */
+  /** Non-fatal problems found during startup. */
   readonly warnings: readonly string[];
-  /** Closes everything. Commands and networks continue. */
+  /** Closes all components. Containers and networks keep running. */
   close(): Promise<void>;
 }
 
-/** Functions that close the parts of a daemon. They are called in the reverse order. */
+/** Cleanup functions, run in reverse order. */
 type Undo = (() => unknown)[];
 
-/** Podman's API may be turned on at any time, so the daemon asks for missing labels so often, in ms. */
+/** How often to poll for missing container labels, since Podman's API may be enabled at any time. */
 const askForLabelsEveryMs = 3000;
 
-/** What the cluster does besides nodes and overlay networks. */
+/** Cluster features beyond node membership and overlay networks. */
 const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, policyFeature, probeFeature];
 
 /**
- * Opens all parts of a daemon except the HTTP server, and restores the stored state. Throws INVALID_CONFIG,
- * CONTROLLER_RUNNING, and other errors that prevent the start. It leaves nothing open then.
+ * Starts every daemon component except the HTTP server and restores the stored state. On failure, closes
+ * whatever was opened. Throws INVALID_CONFIG, CONTROLLER_RUNNING, or another startup error.
  */
 export async function openHost(options: HostOptions): Promise<OpenHost> {
   for (const folder of [options.root, options.run]) {
@@ -119,14 +116,15 @@ export async function openHost(options: HostOptions): Promise<OpenHost> {
   try {
     return await open(options, config, log, undo);
   } catch (error) {
-    await runAll("close", undo.toReversed()).catch(() => {}); // the first error is the cause
+    await runAll("close", undo.toReversed()).catch(() => {}); // keep the original error
     throw error;
   }
 }
 
 /**
- * Creates the predefined networks. If the host leaves no subnet for `bridge`, or uses the configured one, the daemon starts without
- * this network and tries again: all other networks work, and the host's links may change. Returns a warning then.
+ * Creates the predefined networks. If no subnet is free for `bridge`, or the configured one is in use,
+ * returns a warning and retries in the background. This isn't fatal: other networks still work, and the
+ * host's interfaces may change.
  */
 async function createPredefined(controller: Controller, config: DaemonConfig, jobs: Jobs): Promise<string[]> {
   const create = () => controller.ensurePredefined(predefinedNetworks(config));
@@ -156,8 +154,8 @@ async function open(
   const started = await markStart(options);
   undo.push(started);
   const events = new EventLog(clock, newRunId(random));
-  // Clients enter the host's namespace by this path. /proc/PID/ns/net would change while the main thread is in another
-  // namespace.
+  // Clients use this path to enter the host namespace. /proc/PID/ns/net won't do, because it changes whenever
+  // the main thread enters another namespace.
   const ownNetns = openSync("/proc/self/ns/net", "r");
   undo.push(() => closeSync(ownNetns));
   const hostNetns = `/proc/${process.pid}/fd/${ownNetns}`;
@@ -193,9 +191,9 @@ async function open(
     },
   );
   undo.push(() => controller.close());
-  undo.push(() => ending.abort()); // the controller would wait for plugins that hang
+  undo.push(() => ending.abort()); // or the controller would wait on hung plugins
   const registry = new ContainerRegistry(controller.own("containers"), (name) => whereTasksRun(node, name));
-  // After the cluster has heard of the shutdown, and while the commands can still look up names.
+  // Runs after the cluster is notified of the shutdown, but while container DNS still works.
   undo.push(() => (options.isShuttingDown?.() === true ? endAllCommands(root, registry) : undefined));
   const following = new AbortController();
   undo.push(() => following.abort());
@@ -213,7 +211,7 @@ async function open(
       job.runAgainIn(await controller.connectionLimit.reconcile()),
     );
     node.start(controller);
-    // Before the controller releases the announcements, so that no node hears of their end.
+    // Runs before the controller closes, so peers don't see this node's endpoints being withdrawn.
     undo.push(() => node.close(options.isShuttingDown?.() === true ? "shutdown" : "restart"));
   }
   const probing = new AbortController();
@@ -225,7 +223,7 @@ async function open(
   );
   const facts = new LinuxFacts(hostNetns);
   undo.push(() => facts.close());
-  const realRoot = realpathSync(root); // the OCI runtime refuses symbolic links
+  const realRoot = realpathSync(root); // the OCI runtime rejects symlinks
   const discovery = new DiscoverySocket({ run, node, clock, jobs });
   undo.push(() => discovery.close());
   if (options.purges !== true) await jobs.add("discovery socket").attempt(() => discovery.listen());
@@ -364,19 +362,19 @@ async function open(
   };
 }
 
-/** Has a launcher of its own, because the daemon no longer follows the commands, so that no policy restarts them. */
+/** Uses a separate launcher, since monitoring has stopped so that restart policies don't trigger. */
 async function endAllCommands(root: string, registry: ContainerRegistry): Promise<void> {
   const launcher = new Launcher({ root: realpathSync(root) });
   await endCommands(registry.all(), launcher).finally(() => launcher.close());
 }
 
-/** The file that exists while the daemon starts. A reboot removes it. */
+/** Marker file that exists while the daemon is starting. Cleared on reboot. */
 const startingFile = "starting";
 
 /**
- * Marks the beginning of a start. Call the returned function at its end. If the last start did not reach its end,
- * another process checks the records first: LMDB may crash when it reads a damaged file, and then nothing would tell
- * the user why the daemon does not start. Throws STORE with advice.
+ * Marks startup as in progress; call the returned function when it completes. If the previous startup never
+ * completed, the store is first checked in a subprocess, because LMDB can crash on a corrupt file without any
+ * error message. Throws STORE with recovery advice.
  */
 async function markStart({ root, run }: Folders): Promise<() => void> {
   const file = join(run, startingFile);

@@ -10,17 +10,18 @@ interface PurgeOptions {
   readonly volumes: boolean;
   /** Receives the {@link networkLossWarnings} before anything is removed. Throws to cancel the purge. */
   readonly confirm: (warnings: readonly string[]) => Promise<void>;
-  /** Called for each thing that could not be removed from an engine, a plugin or the cluster. */
+  /** Called for each resource that could not be removed from an engine, a plugin or the cluster. */
   readonly onLeftover: (message: string) => void;
 }
 
-/** How long an engine may take to stop a task before it is removed by force, in ms. */
+/** How long an engine has to stop a task before it is force-removed. */
 const stopTimeoutMs = 90_000;
 
 /**
  * Removes all containers, images and networks, restores the host settings that weft changed, and deletes both
- * directories. Returns the path of the volumes that were kept, if any. Throws CONTROLLER_RUNNING, DIRECTORY_NOT_OWNED and
- * CLUSTER_IN_USE before removing anything. After any other error, the store is kept so that the purge can be retried.
+ * directories. Returns the path of the volumes that were kept, if any. Throws CONTROLLER_RUNNING,
+ * DIRECTORY_NOT_OWNED and CLUSTER_IN_USE before removing anything. After any other error, the store is kept so
+ * that the purge can be retried.
  */
 export async function purgeHost(folders: Folders, options: PurgeOptions): Promise<string | undefined> {
   refuseOtherFiles(folders);
@@ -51,7 +52,7 @@ export async function purgeHost(folders: Folders, options: PurgeOptions): Promis
   return keep ? volumes : undefined;
 }
 
-/** An engine or manager that is gone for good must not make a purge impossible, so their failures are only reported. */
+/** Engine and manager failures are only reported, so that a dead one cannot block the purge. */
 async function removeWorkloads(
   { service, manager, node, engineExecutor }: OpenHost,
   engines: readonly Engine[],
@@ -72,7 +73,10 @@ async function removeWorkloads(
   });
 }
 
-/** Stops tasks gracefully, because their volumes stay. Docker 20.10 miscounts endpoints if many stop concurrently. */
+/**
+ * Stops tasks gracefully, since their volumes are kept, and one at a time, since Docker 20.10 miscounts
+ * endpoints if many stop concurrently.
+ */
 export async function removeTasks(executor: OpenHost["engineExecutor"]): Promise<void> {
   const steps = (await executor.tasks()).map((task) => async () => {
     const container = await executor.find(task);

@@ -3,23 +3,23 @@ import { serveHttp } from "../api/index.ts";
 import { type Folders, socketPath, weftVersion } from "../core/index.ts";
 import { openHost } from "./open-host.ts";
 
-/** Options of a daemon. Its host is the network namespace in which the process was started. */
+/** Daemon options. The daemon manages the network namespace that it was started in. */
 export interface DaemonOptions extends Folders {
   /** Path of the configuration file. Default: no file. */
   readonly config?: string | undefined;
-  /** Called once, when the socket answers and the stored state has been restored. `warnings` say what is missing. */
+  /** Called once state is restored and the API socket is serving, with any startup warnings. */
   readonly onReady?: (warnings: readonly string[]) => void;
-  /** Called once, when the daemon was told to stop, before it closes anything. */
+  /** Called once when shutdown starts, before anything is closed. */
   readonly onEnding?: () => void;
 }
 
-/** How long a stopping daemon waits for running requests, in ms. */
+/** How long shutdown waits for in-flight requests. */
 const shutdownTimeoutMs = 10_000;
 
-/** Signals that stop the daemon. SIGHUP arrives when its terminal closes. SIGPWR says that the host shuts down. */
+/** Signals that stop the daemon. SIGHUP means its terminal closed, and SIGPWR a host shutdown. */
 const stopSignals = ["SIGTERM", "SIGINT", "SIGHUP", "SIGPWR"] as const;
 
-/** Resolves with the first signal that stops the daemon. A second signal ends the process at once. */
+/** Resolves with the first stop signal. A second signal terminates the process immediately. */
 function stopSignal(): Promise<NodeJS.Signals> {
   return new Promise((resolve) => {
     const onSignal = (signal: NodeJS.Signals) => {
@@ -31,13 +31,13 @@ function stopSignal(): Promise<NodeJS.Signals> {
 }
 
 /**
- * Runs the daemon of this host until one of {@link stopSignals}. Restores the stored state of the host, reconnects to
- * running commands, and serves the API. Throws INVALID_CONFIG, CONTROLLER_RUNNING, and other errors that prevent the
- * start. It leaves nothing open then.
+ * Runs the daemon until it receives one of {@link stopSignals}. Restores the stored state, reattaches to
+ * running containers, and serves the API. If startup fails, closes whatever was opened and throws
+ * INVALID_CONFIG, CONTROLLER_RUNNING, or another error.
  */
 export async function runDaemon(options: DaemonOptions): Promise<void> {
   const ended = stopSignal();
-  // On a machine with much memory, V8 lets garbage grow to three times the live data. That memory is meant for the containers.
+  // On large machines, V8 lets garbage grow to 3x the live heap. Leave that memory for containers.
   setFlagsFromString("--heap-growing-percent=50");
   let isShuttingDown = false;
   const open = await openHost({ ...options, isShuttingDown: () => isShuttingDown });

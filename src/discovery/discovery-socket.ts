@@ -9,29 +9,29 @@ import { renewBindMount } from "../kernel/index.ts";
 import { answerTo, apiVersion } from "./routes.ts";
 import { readSwarm, type Swarm } from "./swarm.ts";
 
-/** The parts of a daemon that {@link DiscoverySocket} uses. */
 export interface DiscoverySocketInit {
-  /** The daemon's run folder. */
+  /** The daemon's run directory. */
   readonly run: string;
   readonly node: ClusterNode;
   readonly clock: Pick<Clock, "monotonic">;
   readonly jobs: Jobs;
 }
 
-/** How long one look at the cluster serves all requests, in ms. Traefik asks once for each service and for each task. */
+/** How long a cluster snapshot is cached. Traefik sends one request per service and per task. */
 const freshMs = 1000;
-/** Each connection can hold one answer in the daemon's memory. Traefik and Prometheus have a few. */
+/** Bounds memory, as each connection can buffer a response. Traefik and Prometheus need only a few. */
 const mostConnections = 64;
 
 /**
- * The socket that stands in for Docker's. Its clients face the Internet, so it tells them no variables, commands, mounts or secrets, and
- * lets them change nothing. Every user of a container may connect, but on the host only root can enter its folder.
+ * A read-only substitute for the Docker socket. Its clients are Internet-facing, so it never exposes
+ * environment variables, commands, mounts or secrets. Any user inside a container may connect, but on the
+ * host only root can access its directory.
  */
 export class DiscoverySocket {
   readonly #init: DiscoverySocketInit;
   readonly #path: string;
   readonly #server = createServer({ requireHostHeader: false, requestTimeout: 10_000 });
-  /** The connections, the oldest first, with whether each waits for an answer. */
+  /** Open connections, oldest first. The value is true while a request is in flight. */
   readonly #connections = new Map<Socket, boolean>();
   #removeFile = () => {};
   #last: { readonly swarm: Promise<Swarm>; until: number } | undefined;
@@ -43,7 +43,7 @@ export class DiscoverySocket {
     this.#server.on("request", (request, response) => void this.#answer(request, response));
   }
 
-  /** Creates the socket. Throws the kernel's errors. */
+  /** Starts listening on the socket. Throws kernel errors. */
   async listen(): Promise<void> {
     mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 });
     const access = { mode: 0o666, group: "root", groupFile: "/etc/group" };
@@ -57,8 +57,8 @@ export class DiscoverySocket {
   }
 
   /**
-   * Gives a running container this daemon's socket, if it has that of an earlier daemon. A bind mount keeps the old file, at which nobody
-   * listens any more. `weft doctor` lists a failure.
+   * Remounts the socket in a running container after a daemon restart, since its bind mount still points to
+   * the old, dead socket. Failures are reported by `weft doctor`.
    */
   renewIn(container: string, pid: number, mounts: readonly Mount[]): void {
     for (const { Type, Source, Target } of mounts)
@@ -68,7 +68,7 @@ export class DiscoverySocket {
           .attempt(() => renewBindMount(pid, Source, Target));
   }
 
-  /** A new connection pushes the oldest one out, so that idle connections lock nobody out. */
+  /** Evicts the oldest connection at the limit, so idle connections can't lock out new clients. */
   #admit(socket: Socket): void {
     this.#connections.set(
       socket.once("close", () => this.#connections.delete(socket)),
@@ -81,7 +81,7 @@ export class DiscoverySocket {
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { socket } = request;
-    // A client that sends requests ahead and reads nothing would fill the daemon's memory with answers.
+    // Reject pipelining: a client that never reads could fill the daemon's memory with responses.
     if (this.#connections.get(socket) !== false) return void socket.destroy();
     this.#connections.set(socket, true);
     response.once("finish", () => this.#connections.has(socket) && this.#connections.set(socket, false));

@@ -1,4 +1,4 @@
-// A read-only socket with some routes of Docker's API, by which Traefik and Prometheus find services.
+// A read-only subset of the Docker API, used by Traefik and Prometheus for service discovery.
 // Start with discovery-socket.ts.
 // May import: services, cluster, api, kernel, core.
 

@@ -1,4 +1,5 @@
-// The routes of Docker's API (docs.docker.com/reference/api/engine) that the swarm providers of Traefik and Prometheus ask.
+// The Docker API routes (docs.docker.com/reference/api/engine) used by the Swarm providers in Traefik and
+// Prometheus.
 
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
@@ -7,10 +8,10 @@ import { WeftError, weftVersion } from "../core/index.ts";
 import type { Swarm } from "./swarm.ts";
 import { withVipLabel } from "./traefik-labels.ts";
 
-/** The version that clients choose if they ask. A path may begin with any version: Traefik up to 3.6.0 always takes 1.24. */
+/** The advertised API version. Any version prefix is accepted: Traefik up to 3.6.0 hardcodes 1.24. */
 export const apiVersion = "1.44";
 
-/** Returns the answer to a request: a text, or a value for JSON. Throws the refusal, and as `readSwarm` does. */
+/** Returns a response body (text or JSON). Throws for an invalid request or if `readSwarm` fails. */
 export async function answerTo(
   { method, url = "", headers }: Pick<IncomingMessage, "method" | "url" | "headers">,
   readSwarm: () => Promise<Swarm>,
@@ -59,20 +60,20 @@ export async function answerTo(
   });
 }
 
-/** What the filters `id`, `name` and `label` see of an object. */
+/** The fields that the `id`, `name` and `label` filters match against. */
 interface Identity {
   readonly id: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
 }
 
-/** Clients write the values of a filter as a list, or as the keys of a map. */
+/** Clients encode filter values either as an array or as the keys of an object. */
 const DockerFilters = z.record(
   z.string(),
   z.union([z.array(z.string()), z.record(z.string(), z.boolean()).transform(Object.keys)]),
 );
 
-/** Returns a function that picks the object with `id` from a list, or without an id those that pass the filters. */
+/** Returns a function that selects one item by `id` or, with no ID, all that match the filters. */
 function selector(id: string | undefined, filters: string | null) {
   return <Item>(items: readonly Item[], identityOf: (item: Item) => Identity, keys: FilterKeys<Item>) => {
     if (id !== undefined) {
@@ -80,7 +81,7 @@ function selector(id: string | undefined, filters: string | null) {
       if (found === undefined) throw new WeftError("ROUTE_NOT_FOUND", `${id} not found`);
       return found;
     }
-    // The filters of weft's own API take regular expressions, with which a stranger could keep the daemon busy.
+    // Match by prefix. weft's own API accepts regexes, but untrusted clients could use those for ReDoS.
     const passes = filterBy<Item>(parseFilters(filters), {
       id: (item, value) => identityOf(item).id.startsWith(value),
       name: (item, value) => identityOf(item).name.startsWith(value),

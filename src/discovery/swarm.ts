@@ -1,4 +1,5 @@
-// The cluster in the shapes of Docker's API. Each field is named here, so that a new field of a service cannot leak to the clients.
+// Converts cluster state to Docker API types. Fields are copied explicitly, so that a newly added service
+// field cannot leak to clients.
 
 import type { ServicePort } from "../api/index.ts";
 import {
@@ -17,10 +18,10 @@ import {
   virtualTable,
 } from "../services/index.ts";
 
-/** What the socket tells about the cluster. */
+/** The cluster state exposed on the Docker API socket. */
 export type Swarm = Awaited<ReturnType<typeof readSwarm>>;
 
-/** Looks at the cluster. Throws NOT_A_MANAGER with advice, and NOT_IN_CLUSTER. */
+/** Takes a snapshot of the cluster. Throws NOT_A_MANAGER or NOT_IN_CLUSTER. */
 export async function readSwarm(node: ClusterNode) {
   if (node.member !== undefined && !node.isManager)
     throw new WeftError(
@@ -31,7 +32,7 @@ export async function readSwarm(node: ClusterNode) {
   const { store } = manager;
   const networks = new Map(manager.networks().map((overlay) => [overlay.id, overlay]));
   const virtuals = virtualTable.list(store);
-  // Only gossip knows the addresses of tasks.
+  // Task addresses are only available through gossip.
   const used = [...new Set(virtuals.map(({ network }) => network))];
   const endpoints = (await Promise.all(used.map((network) => node.networks.endpoints(network)))).flat();
   const endpointsOfTasks = new Map<string, NodeEndpoint[]>();
@@ -55,7 +56,7 @@ export async function readSwarm(node: ClusterNode) {
     networks: Array.from(networks.values(), networkOf),
     nodes: manager.nodes().map((one) => nodeOf(one, manager.statusOf(one.id).state)),
     services: Array.from(services.values(), (service) => serviceOf(service, vipsOf(service))),
-    // Prometheus cannot take a task without a node, or of a service that is gone.
+    // Prometheus can't handle tasks that have no node or whose service was removed.
     tasks: Services.of(manager)
       .tasks()
       .flatMap((record) => {
@@ -68,7 +69,7 @@ export async function readSwarm(node: ClusterNode) {
   };
 }
 
-/** Returns the IPv4 address with its prefix length. With a second address, Prometheus would scrape each task twice. */
+/** Returns one CIDR address, preferring IPv4. With two, Prometheus would scrape each task twice. */
 function withLengths(addresses: readonly IpAddress[], network: ClusterNetwork | undefined): string[] {
   const address = addresses.find(isIpv4) ?? addresses[0];
   const subnet = network?.subnets.find(
@@ -152,7 +153,7 @@ function containerOf({ Command, Hostname, Labels }: FilledTask["container"]) {
   return { Image: Command.Image ?? "", Hostname, Labels };
 }
 
-/** Docker's ports of services have no address. `HostIp` has the name that it has in the ports of containers. */
+/** Docker's service ports have no host address, so borrow `HostIp` from container port bindings. */
 function portOf({ Protocol, Target, Published, Mode, HostAddress }: ServicePort) {
   const port = { Protocol, TargetPort: Target, PublishedPort: Published, PublishMode: Mode };
   return HostAddress === undefined ? port : { ...port, HostIp: HostAddress };

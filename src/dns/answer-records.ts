@@ -1,7 +1,7 @@
 import { skipName } from "./name.ts";
 import { headerBytes, readUint16 } from "./protocol.ts";
 
-/** A record in a message. `data` shares the message's memory. */
+/** A DNS resource record. `data` is a view into the message buffer. */
 export interface AnswerRecord {
   readonly type: number;
   readonly ttlOffset: number;
@@ -11,10 +11,10 @@ export interface AnswerRecord {
 /** Returns the records in the answer section of a valid response (RFC 1035 §4.1). */
 export function answerRecords(message: Uint8Array): readonly AnswerRecord[] {
   const records: AnswerRecord[] = [];
-  let at = (skipName(message, headerBytes) ?? message.length) + 4; // after the question's type and class
+  let at = (skipName(message, headerBytes) ?? message.length) + 4; // skip QTYPE and QCLASS
   for (let left = readUint16(message, 6); left > 0; left--) {
     const fixed = skipName(message, at) ?? message.length;
-    const data = fixed + 10; // after the type, the class, the TTL and the length
+    const data = fixed + 10; // skip TYPE, CLASS, TTL and RDLENGTH
     at = data + readUint16(message, fixed + 8);
     records.push({
       type: readUint16(message, fixed),

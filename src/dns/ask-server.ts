@@ -5,12 +5,12 @@ import { encodeUpstreamQuery, type UpstreamQuestion } from "./forward/upstream-q
 import { encodeName } from "./name.ts";
 import { classIn, flag, largestUdpBytes, rcode, readUint16, recordType } from "./protocol.ts";
 
-/** What a name server says about a name. `none`: the name has no such address. `failed`: the server could not find out. */
+/** A DNS query result. `none`: no such address. `failed`: server error. `silent`: no response. */
 export type ServerReply =
   | { readonly kind: "addresses"; readonly addresses: readonly IpAddress[] }
   | { readonly kind: "none" | "failed" | "silent" };
 
-/** One question to one server, from the network namespace at `netns`. */
+/** A query to a single DNS server, sent from the network namespace at `netns`. */
 export interface ServerQuestion {
   readonly netns: string;
   readonly server: Omit<Peer, "port">;
@@ -19,11 +19,11 @@ export interface ServerQuestion {
   readonly withinMs: number;
 }
 
-/** The time between two reads of the socket, and between two copies of the query, in ms. */
+/** The socket polling interval and the query retransmission interval. */
 const readEveryMs = 3;
 const repeatEveryMs = 700;
 
-/** Asks a name server for the addresses of a name, as a program would. A server to which no way leads is silent. */
+/** Queries a DNS server for a name's addresses, like a stub resolver. Unreachable means `silent`. */
 export async function askServer(
   { netns, server, name, family, withinMs }: ServerQuestion,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
@@ -55,7 +55,7 @@ export async function askServer(
   return { kind: "silent" };
 }
 
-/** Returns a query that every name server answers by itself (RFC 6761 §6.3). */
+/** Returns a query for `localhost`, which any DNS server answers without recursion (RFC 6761 §6.3). */
 export function harmlessQuery(): Buffer {
   const bytes = Buffer.concat([Buffer.from("\x09localhost\0"), Buffer.of(0, recordType.A, 0, classIn)]);
   return encodeUpstreamQuery(
@@ -78,7 +78,7 @@ function questionFor(name: string, type: number): UpstreamQuestion | undefined {
   );
 }
 
-/** Returns undefined for a message that does not belong to the query. A truncated answer has enough addresses for a trace. */
+/** Returns undefined if the message doesn't match the query. Truncated answers suffice for a trace. */
 function replyIn(message: Buffer, question: UpstreamQuestion, id: number): ServerReply | undefined {
   const reply = readUpstreamReply(message, question, id);
   if (reply.kind === "stray") return undefined;
@@ -89,7 +89,7 @@ function replyIn(message: Buffer, question: UpstreamQuestion, id: number): Serve
   return part?.kind === "addresses" ? part : { kind: "failed" };
 }
 
-/** A record's type and class come before its TTL, and the length of its data after it (RFC 1035 §4.1.3). */
+/** TYPE and CLASS precede a record's TTL, and RDLENGTH follows it (RFC 1035 §4.1.3). */
 function addressesIn(
   { message, counts, ttlOffsets, rcode: code }: UpstreamAnswer,
   type: number,

@@ -1,51 +1,44 @@
-/** Counts what the DNS service has done since it started. All counters only grow. */
+/** Monotonic counters since the DNS service started. */
 export interface DnsCounters {
   /** Messages received over UDP, valid or not. */
   udpMessages: number;
   /** Messages received over TCP, valid or not. */
   tcpMessages: number;
   /**
-   * Messages without an answer: responses, messages of less than two bytes, messages beyond the limits, and messages
+   * Messages left unanswered: responses, messages shorter than two bytes, messages over the limits, and those
    * whose answer could not be sent.
    */
   dropped: number;
-  /** Answers by the lower four bits of their response code: index 0 counts NOERROR, index 3 NXDOMAIN. */
+  /** Responses indexed by the low four bits of RCODE: index 0 is NOERROR, index 3 is NXDOMAIN. */
   readonly replies: number[];
   /** Accepted TCP connections. */
   connections: number;
-  /**
-   * TCP connections refused because no descriptor was left, or because all sandboxes together have too many
-   * connections.
-   */
+  /** TCP connections refused because of file descriptor exhaustion or the host-wide connection limit. */
   connectionsRefused: number;
-  /**
-   * TCP connections closed because they were idle, sent a query that was too long, or were replaced by newer
-   * connections.
-   */
+  /** TCP connections closed for being idle or sending an oversized query, or evicted by newer ones. */
   connectionsCut: number;
-  /** Messages at which the resolver threw an error. Each is a defect in weft. The client gets SERVFAIL. */
+  /** Messages that made the resolver throw, which is always a bug. The client gets SERVFAIL. */
   failures: number;
-  /** Queries for names that the sandbox's networks do not know, if the sandbox has upstream servers. */
+  /** Queries passed to the forwarder because the name is not on the sandbox's networks. */
   forwarded: number;
   /** Forwarded queries that were answered from the cache. */
   cacheHits: number;
-  /** Forwarded queries that shared a lookup with an earlier query for the same question. */
+  /** Forwarded queries that were coalesced with an identical in-flight lookup. */
   deduplicated: number;
-  /** Queries refused, and queries to upstream servers not sent, because a limit was reached. */
+  /** Client queries rejected and upstream queries skipped because a limit was reached. */
   limited: number;
   /** Queries sent to upstream servers, over UDP and TCP. */
   upstreamQueries: number;
-  /** Queries sent to upstream servers over TCP, because an answer was truncated or forged answers were suspected. */
+  /** Upstream queries sent over TCP because of truncation or suspected spoofing. */
   upstreamOverTcp: number;
   /** Queries that an upstream server did not answer in time. */
   upstreamTimeouts: number;
-  /** How often an upstream server was marked as down, see UpstreamStatus. */
+  /** The number of times an upstream server was marked down. See `UpstreamStatus`. */
   serversDown: number;
-  /** Messages from the addresses of upstream servers that do not match a query. */
+  /** Messages from an upstream server's address that did not match the query. */
   strayAnswers: number;
 }
 
-/** Returns counters that are all zero. */
 export function newCounters(): DnsCounters {
   return {
     udpMessages: 0,

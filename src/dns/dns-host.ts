@@ -29,7 +29,7 @@ export interface DnsStats {
   readonly forwarding: ForwardStats;
 }
 
-/** Largest number of TCP connections of all sandboxes together. Each sandbox also has a limit of its own. */
+/** Maximum TCP connections across all sandboxes. There is also a per-sandbox limit. */
 const maxConnections = 4096;
 
 interface Sandbox {
@@ -37,7 +37,7 @@ interface Sandbox {
   server: Promise<DnsServer> | undefined;
 }
 
-/** Holds the names of all endpoints, and the view and the servers of each sandbox. Runs in the worker thread. */
+/** The DNS worker thread's state: all endpoint names, plus each sandbox's view and servers. */
 export class DnsHost {
   readonly #table = new NameTable();
   readonly #counters = newCounters();
@@ -55,7 +55,7 @@ export class DnsHost {
   readonly #filters = new Map<Id, NameFilter>();
   readonly #report: NameFilterInit["report"];
 
-  /** `report` hears of the lookups of sandboxes with {@link NameRules}. */
+  /** `report` is called for lookups by sandboxes that have {@link NameRules}. */
   constructor(report: NameFilterInit["report"] = async () => {}) {
     this.#report = report;
   }
@@ -70,7 +70,7 @@ export class DnsHost {
     this.#table.withdraw(network, endpoint);
   }
 
-  /** Sets which names `sandbox` can see. Until the first call, it sees no names. */
+  /** Sets which names `sandbox` can resolve. Initially none. */
   view(sandbox: Id, config: ViewConfig): void {
     this.#sandbox(sandbox).view = createView(this.#table, config);
   }
@@ -84,7 +84,7 @@ export class DnsHost {
     });
   }
 
-  /** Sets which names of the outside `sandbox` may look up. Without rules it may look up all. The rules outlast {@link stop}. */
+  /** Restricts the external names `sandbox` may resolve (undefined: all). Survives {@link stop}. */
   restrict(sandbox: Id, rules: NameRules | undefined): void {
     const filter = this.#filters.get(sandbox);
     const hasOtherServers = !deepEqual(filter?.rules.servers, rules?.servers);
@@ -105,8 +105,9 @@ export class DnsHost {
   }
 
   /**
-   * Serves `sandbox` on two bound sockets. The host takes over the descriptors, and closes them if this fails. Rejects
-   * with SANDBOX_EXISTS if the sandbox is already served, and with KERNEL if a socket cannot be used.
+   * Serves DNS for a sandbox on bound UDP and TCP sockets. Takes ownership of the descriptors and closes them
+   * on failure. Rejects with SANDBOX_EXISTS if the sandbox is already served, or KERNEL if a socket is
+   * unusable.
    */
   async serve(id: Id, fds: ServerFds): Promise<void> {
     const sandbox = this.#sandbox(id);
@@ -120,7 +121,7 @@ export class DnsHost {
     }
     const respond = createResponder({
       view: () => sandbox.view,
-      random: (bound) => Math.floor(Math.random() * bound), // the order of addresses need not be unpredictable
+      random: (bound) => Math.floor(Math.random() * bound), // shuffling needs no secure randomness
       counters: this.#counters,
       upstreams: () => this.#upstreamsOf(id),
     });
@@ -137,10 +138,7 @@ export class DnsHost {
     }
   }
 
-  /**
-   * Stops serving `sandbox` and forgets its view and upstream servers. Its sockets are closed when the promise
-   * resolves.
-   */
+  /** Stops serving a sandbox and drops its view and upstreams. Resolves once its sockets are closed. */
   async stop(id: Id): Promise<void> {
     this.#forwarder.remove(id);
     this.#forwardings.delete(id);
@@ -161,7 +159,7 @@ export class DnsHost {
     };
   }
 
-  /** Stops serving all sandboxes. Errors are thrown after all sandboxes were tried. */
+  /** Stops serving all sandboxes, even if some fail, then throws any errors. */
   async close(): Promise<void> {
     this.#forwarder.close();
     const ended = await Promise.allSettled([...this.#sandboxes.keys()].map((id) => this.stop(id)));

@@ -8,31 +8,28 @@ import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
 import type { DnsChange, DnsNews, DnsRequest } from "./worker-messages.ts";
 
-// The compiled file is next to the worker's program. tsc does not rewrite this URL.
+// Refers to the compiled .js file, because tsc does not rewrite this URL.
 const workerProgram = new URL("./dns-worker.js", import.meta.url);
 
 /**
- * Runs the DNS servers of all sandboxes in a worker thread, so that work in the calling thread does not delay answers.
- * Changes take effect in the order of the calls.
+ * Runs every sandbox's DNS server in a worker thread, so that a busy main thread doesn't delay responses.
+ * Changes take effect in call order.
  *
- * The worker thread keeps the process alive only while it starts and while a promise of the service is pending. Serving
- * alone does not, because the lifetime of the process is up to the controller that owns the service.
+ * The worker keeps the process alive only during startup and while a call is pending. Serving queries does
+ * not, because the owning controller decides the process lifetime.
  *
- * After the worker has crashed or the service was closed, every method throws or rejects with the reason.
+ * After a crash or close, every method throws or rejects with the reason.
  */
 export class DnsService {
-  /**
-   * Emits the reason when the worker thread has ended unexpectedly. All its sockets are closed then.
-   * {@link RestartingResolver} starts a new service.
-   */
+  /** Emitted when the worker crashes, which closes its sockets. See {@link RestartingResolver}. */
   readonly crashes = new Events<WeftError>();
-  /** Hears of the lookups of restricted sandboxes. An allowed name's answer waits for it. It must not reject. */
+  /** Called for restricted sandboxes' lookups. Allowed answers wait for it. Must not reject. */
   onLookup: (lookup: NameLookup) => Promise<void> = async () => {};
   readonly #thread: WorkerThread<DnsRequest, DnsStats | undefined, DnsChange, DnsNews>;
 
   /**
-   * Starts the worker, which takes nearly 100 ms, but does not wait for it. The service can be used at once: calls are
-   * handled as soon as the worker is {@link ready}. Tests replace the program of the worker.
+   * Starts the worker without waiting for it, as startup takes nearly 100 ms. Calls can be made immediately
+   * and are queued until it is {@link ready}. Tests override `program`.
    */
   constructor(program = workerProgram) {
     this.#thread = new WorkerThread(program, {
@@ -52,21 +49,21 @@ export class DnsService {
     return this.#thread.ready;
   }
 
-  /** Whether the worker has ended or the service was closed. */
+  /** Whether the worker has exited or the service was closed. */
   get isOver(): boolean {
     return this.#thread.isOver;
   }
 
   /**
-   * Serves `sandbox` on two bound sockets. Resolves when both listen. The service takes over the descriptors, and
-   * closes them if this fails. Rejects with SANDBOX_EXISTS or KERNEL.
+   * Serves DNS for `sandbox` on bound UDP and TCP sockets, resolving once both are listening. Takes ownership
+   * of the descriptors and closes them on failure. Rejects with SANDBOX_EXISTS or KERNEL.
    */
   async serve(sandbox: Id, { udpFd, tcpFd }: ServerFds): Promise<void> {
     const taken = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
     try {
       await this.#thread.call({ kind: "serve", sandbox, fds: { udpFd, tcpFd }, taken });
     } catch (error) {
-      // The worker, or its crash, has closed the descriptors that it took over. Other files may have their numbers now.
+      // If the worker took the descriptors, they are already closed and their numbers may have been reused.
       if (taken[0] === 0) {
         discardFd(udpFd);
         discardFd(tcpFd);
@@ -75,22 +72,19 @@ export class DnsService {
     }
   }
 
-  /**
-   * Stops serving `sandbox` and forgets its view and upstream servers. Its descriptors are closed when the promise
-   * resolves.
-   */
+  /** Stops serving `sandbox` and drops its view and upstreams. Resolves once its sockets are closed. */
   async stop(sandbox: Id): Promise<void> {
     await this.#thread.call({ kind: "stop", sandbox });
   }
 
-  /** Sets which names `sandbox` can see. May be called before {@link serve}. */
+  /** Sets which names `sandbox` can resolve. May be called before {@link serve}. */
   view(sandbox: Id, config: ViewConfig): void {
     this.#thread.notify({ kind: "view", sandbox, config });
   }
 
   /**
-   * Sets the upstream servers for names that the networks of `sandbox` do not know. May be called before {@link serve}.
-   * Until the first call, nothing is forwarded. Lookups that have already started are not affected.
+   * Sets the upstream servers for names not found on the sandbox's networks. May be called before
+   * {@link serve}. Nothing is forwarded until the first call, and in-flight lookups are not affected.
    */
   forward(sandbox: Id, { servers, search, ownNetns }: Forwarding): void {
     const forwarding: Forwarding = {
@@ -101,20 +95,17 @@ export class DnsService {
     this.#thread.notify({ kind: "forward", sandbox, forwarding });
   }
 
-  /** Sets which names of the outside `sandbox` may look up. Without rules it may look up all. */
+  /** Restricts which external names `sandbox` may resolve. Pass undefined to allow all. */
   restrict(sandbox: Id, rules: NameRules | undefined): void {
     this.#thread.notify({ kind: "restrict", sandbox, rules });
   }
 
-  /** Empties the cache of answers from upstream servers. */
+  /** Clears the cache of upstream answers. */
   flushCache(): void {
     this.#thread.notify({ kind: "flush-cache" });
   }
 
-  /**
-   * Publishes the names and addresses of `endpoint` in `network`. They replace the endpoint's former ones there. Names
-   * that no DNS message can carry are ignored.
-   */
+  /** Sets an endpoint's names and addresses on `network`. Names that DNS cannot encode are ignored. */
   publish(network: Id, endpoint: Id, { names, addresses, isService, stack }: Publication): void {
     const publication = { names, addresses, isService, stack };
     this.#thread.notify({ kind: "publish", network, endpoint, publication });
@@ -137,7 +128,7 @@ export class DnsService {
     return stats;
   }
 
-  /** Ends the worker after it has handled all earlier calls. All descriptors are closed when the promise resolves. */
+  /** Stops the worker once it has handled all earlier calls. Resolves when all sockets are closed. */
   close(): Promise<void> {
     return this.#thread.close({ kind: "close" });
   }

@@ -1,4 +1,4 @@
-/** The program of the DNS worker thread. Passes messages to a DnsHost and sends its answers back. */
+/** The DNS worker thread's entry point. Dispatches messages to a DnsHost and posts the results. */
 import { setPriority } from "node:os";
 import { parentPort } from "node:worker_threads";
 import { failedCall, WeftError, type WorkerCall, type WorkerReply } from "../core/index.ts";
@@ -7,7 +7,7 @@ import type { DnsChange, DnsNews, DnsRequest, ToDnsWorker } from "./worker-messa
 
 const port = parentPort;
 if (port === null) throw new WeftError("INTERNAL", "dns-worker runs in a worker thread only");
-/** What lets each reported lookup go on, by the number of its news. */
+/** Callbacks that resume each reported lookup once the main thread acknowledges its event ID. */
 const reported = new Map<number, () => void>();
 let lastNews = 0;
 const host = new DnsHost(
@@ -28,8 +28,8 @@ raisePriority();
 post({ kind: "ready" });
 
 /**
- * Raises the thread's priority to three times the CPU share of a normal thread. Its tasks are short, and a client waits
- * for each answer. Without the permission to do so, the thread runs with normal priority.
+ * Gives the thread about three times the normal CPU share, since its work is short and latency-sensitive.
+ * Falls back to normal priority if not permitted.
  */
 function raisePriority(): void {
   try {

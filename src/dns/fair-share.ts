@@ -1,9 +1,9 @@
 /**
- * Shares a fixed number of places between claimants. A claimant may take a place only while it has fewer places than
- * are free. A single claimant thus gets at most half of all places, two greedy claimants get a third each, and a place
- * always remains for a new claimant. This is the dynamic threshold for shared switch buffers with a factor of 1
- * (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", IEEE/ACM Transactions on
- * Networking, 1998).
+ * Shares a fixed number of slots among clients. A client may take a slot only while it holds fewer than
+ * remain free. One client therefore gets at most half the slots, two greedy clients get a third each, and
+ * there is room left for a newcomer. This is the dynamic threshold algorithm for shared switch buffers, with
+ * a factor of 1 (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches",
+ * IEEE/ACM Transactions on Networking, 1998).
  */
 export class FairShare<Claimant> {
   readonly #places: number;
@@ -14,22 +14,22 @@ export class FairShare<Claimant> {
     this.#places = places;
   }
 
-  /** Number of taken places. */
+  /** The number of slots in use. */
   get taken(): number {
     return this.#total;
   }
 
-  /** Number of free places. */
+  /** The number of free slots. */
   get left(): number {
     return this.#places - this.#total;
   }
 
-  /** Returns the number of places that `claimant` has taken. */
+  /** Returns the number of slots that `claimant` holds. */
   takenBy(claimant: Claimant): number {
     return this.#taken.get(claimant) ?? 0;
   }
 
-  /** Takes a place. Returns false if `claimant` already has as many places as are free. */
+  /** Acquires a slot. Returns false if `claimant` already holds as many slots as remain free. */
   take(claimant: Claimant): boolean {
     const own = this.takenBy(claimant);
     if (own >= this.left) return false;
@@ -38,7 +38,7 @@ export class FairShare<Claimant> {
     return true;
   }
 
-  /** Releases one place. Does nothing if `claimant` has none. */
+  /** Releases one slot. A no-op if `claimant` holds none. */
   release(claimant: Claimant): void {
     const own = this.takenBy(claimant);
     if (own === 0) return;

@@ -1,9 +1,6 @@
 import { closeSync, fstatSync } from "node:fs";
 
-/**
- * A descriptor and the inode that it refers to. The kernel reuses the numbers of closed descriptors, so the number
- * alone does not identify a socket.
- */
+/** A file descriptor and its inode. Numbers get reused, so the fd alone can't identify a socket. */
 export interface OwnedFd {
   readonly fd: number;
   readonly inode: bigint;
@@ -15,8 +12,8 @@ export function ownFd(fd: number): OwnedFd {
 }
 
 /**
- * Closes the descriptor if it still refers to the same inode. When Node fails to set up a socket, it closes the
- * descriptor in some cases but not in others, and does not tell which.
+ * Closes the descriptor if it still refers to the same inode. When socket setup fails, Node closes the
+ * descriptor only in some cases and doesn't report which.
  */
 export function closeIfStillOwned({ fd, inode }: OwnedFd): void {
   try {
@@ -26,7 +23,7 @@ export function closeIfStillOwned({ fd, inode }: OwnedFd): void {
   }
 }
 
-/** Closes a descriptor that nothing has used yet. Does nothing if it is not open. */
+/** Closes an unused descriptor, ignoring errors if it is already closed. */
 export function discardFd(fd: number): void {
   try {
     closeSync(fd);

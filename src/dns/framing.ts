@@ -1,20 +1,20 @@
 const lengthBytes = 2;
 
-/** A whole message, or the length of a message that exceeds the limit. */
+/** A complete message, or the declared length of an oversized one. */
 export type Frame =
   | { readonly kind: "message"; readonly message: Uint8Array }
   | { readonly kind: "too-long"; readonly length: number };
 
 /**
- * Splits a TCP stream into DNS messages. Each message follows its two-byte length (RFC 1035 §4.2.2). Callers take one
- * message at a time, so they can pause in the middle of a chunk. A framer holds at most the last chunk and one
- * incomplete message of up to `maxBytes`.
+ * Splits a TCP stream into DNS messages, each prefixed with a two-byte length (RFC 1035 §4.2.2). Callers pull
+ * one message at a time, so they can pause mid-chunk. Buffers at most the latest chunk plus one partial
+ * message of up to `maxBytes`.
  */
 export class Framer {
   readonly #maxBytes: number;
   #chunk: Uint8Array = new Uint8Array(0);
   #at = 0;
-  /** An incomplete message with its length field, if a chunk ended inside it. Otherwise empty. */
+  /** A partial message, including its length prefix, carried over between chunks. Empty if none. */
   #begun: Uint8Array = new Uint8Array(0);
   #begunBytes = 0;
 
@@ -22,18 +22,14 @@ export class Framer {
     this.#maxBytes = maxBytes;
   }
 
-  /**
-   * Adds the next chunk of the stream. Call {@link Framer.next} until it returns undefined before adding another chunk.
-   */
+  /** Adds a chunk. Drain it with {@link Framer.next} before pushing another. */
   push(chunk: Uint8Array): void {
     const rest = this.#chunk.subarray(this.#at);
     this.#chunk = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
     this.#at = 0;
   }
 
-  /**
-   * Returns the next message, or undefined if the message is not complete yet. The stream is unusable after "too-long".
-   */
+  /** Returns the next complete message, if any. The stream is unusable after "too-long". */
   next(): Frame | undefined {
     return this.#begunBytes === 0 ? this.#fromChunk() : this.#fromBegun();
   }

@@ -1,4 +1,4 @@
-// The DNS server that tells sandboxes the addresses of endpoints. It runs in a worker thread.
+// The embedded DNS server that resolves endpoint names for sandboxes. Runs in a worker thread.
 // Start with restarting-resolver.ts.
 // May import: kernel, core.
 

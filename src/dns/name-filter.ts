@@ -6,48 +6,50 @@ import { copyQuery } from "./query.ts";
 import type { Forward, ForwardRequest, Reply } from "./responder.ts";
 import { encodeRefusal } from "./response.ts";
 
-/** Which names of the outside a sandbox may look up. The resolver asks from the host, so no rule in the kernel sees these queries. */
+/**
+ * The external names a sandbox may resolve. Enforced here because the resolver forwards from the host
+ * namespace, so kernel policy rules never see these queries.
+ */
 export interface NameRules {
-  /** The addresses of these names are opened before the sandbox gets them; see matchesName(). */
+  /** Allowed names; see matchesName(). The firewall is opened for their IPs before the reply is sent. */
   readonly patterns: readonly string[];
-  /** What happens to a query for another name. It waits while the sandbox's labels are unknown. */
+  /** How to handle names that match no pattern. "wait" applies until the sandbox's labels are known. */
   readonly others: "forward" | "forward and report" | "refuse" | "wait";
-  /** They replace the sandbox's own upstream servers. */
+  /** Overrides the sandbox's upstream servers. */
   readonly servers?: readonly UpstreamServer[] | undefined;
 }
 
-/** A name of the outside that a sandbox has asked for. */
+/** A sandbox's lookup of an external name. */
 export interface NameLookup {
   readonly sandbox: Id;
   readonly name: string;
-  /** Undefined if the query was refused. */
+  /** Undefined if the query was denied. */
   readonly addresses: readonly IpAddress[] | undefined;
-  /** How many refusals of this sandbox were not reported before this lookup. */
+  /** Number of this sandbox's denied queries that went unreported since the previous report. */
   readonly lost: number;
 }
 
-/** The dependencies of a {@link NameFilter}. */
 export interface NameFilterInit {
   readonly sandbox: Id;
-  /** Resolves when the addresses are open. Never rejects. */
+  /** Resolves once the firewall allows the lookup's addresses. Never rejects. */
   readonly report: (lookup: NameLookup) => Promise<void>;
-  /** Returns the time in ms from a monotonic clock. */
+  /** Monotonic clock, in ms. */
   readonly now: () => number;
 }
 
-/** Each report is work for the daemon's main thread. So a sandbox gets only so many in each period, and none twice. */
+/** Reports load the daemon's main thread, so they are deduplicated and rate-limited per sandbox. */
 const reports = { most: 500, periodMs: 5000 } as const;
-/** The most addresses of an answer that are opened, and the most queries that wait for a sandbox's labels. */
+/** Max addresses allowed per answer, and max queries queued until a sandbox's labels are known. */
 const most = { addresses: 64, waiting: 32 } as const;
-/** A client must not keep an address for longer than it stays open. */
+/** Caps TTLs so that clients don't cache an address for longer than the firewall allows it. */
 const longestTtlSeconds = 900;
 
-/** Holds one sandbox's queries to its {@link NameRules}. */
+/** Enforces {@link NameRules} on one sandbox's queries. */
 export class NameFilter {
   readonly #init: NameFilterInit;
   #rules: NameRules;
   readonly #waiting: (() => void)[] = [];
-  /** The reports of this period. */
+  /** Reports sent in the current rate-limit period. */
   readonly #reported = new Map<string, Promise<void>>();
   #periodEnd = 0;
   #lost = 0;
@@ -61,19 +63,19 @@ export class NameFilter {
     return this.#rules;
   }
 
-  /** Replaces the rules. The waiting queries go on with the new ones. */
+  /** Replaces the rules and re-evaluates any queued queries. */
   set(rules: NameRules): void {
     this.#rules = rules;
     this.#reported.clear();
     for (const resume of this.#waiting.splice(0)) resume();
   }
 
-  /** Answers a query by `forward`, if the rules allow its name. */
+  /** Passes a query to `forward` if the rules allow its name. */
   async answer({ query: borrowed, transport }: ForwardRequest, forward: Forward): Promise<Reply> {
     const query = copyQuery(borrowed);
     const { name } = query.question;
     while (this.#rules.others === "wait") {
-      if (this.#waiting.length >= most.waiting) return undefined; // the client asks again
+      if (this.#waiting.length >= most.waiting) return undefined; // the client will retry
       await new Promise<void>((resume) => this.#waiting.push(resume));
     }
 
@@ -81,7 +83,7 @@ export class NameFilter {
     const isNamed = patterns.some((pattern) => matchesName(pattern, name));
     if (!isNamed && others === "refuse") {
       if (this.#report(name, undefined) === undefined) this.#lost++;
-      return encodeRefusal(query, rcode.NXDOMAIN); // after REFUSED, musl would not try its next search domain
+      return encodeRefusal(query, rcode.NXDOMAIN); // on REFUSED, musl skips the remaining search domains
     }
 
     const reply = await forward({ query, transport });
@@ -92,7 +94,7 @@ export class NameFilter {
     return opened === undefined ? encodeRefusal(query, rcode.SERVFAIL) : opened.then(() => reply);
   }
 
-  /** Returns undefined if the sandbox has used up its reports. */
+  /** Reports a lookup. Returns undefined if the sandbox is over its rate limit. */
   #report(name: string, addresses: NameLookup["addresses"]): Promise<void> | undefined {
     const { sandbox, report, now } = this.#init;
     if (now() >= this.#periodEnd) {
@@ -100,7 +102,7 @@ export class NameFilter {
       this.#periodEnd = now() + reports.periodMs;
     }
     const key = `${name} ${addresses}`;
-    // Refusals get only half of the reports, so that a program that asks for forbidden names still gets the allowed ones.
+    // Denials may use only half the quota, so a flood of denied names can't block allowed lookups.
     const limit = addresses === undefined ? reports.most / 2 : reports.most;
     if (!this.#reported.has(key) && this.#reported.size < limit) {
       this.#reported.set(key, report({ sandbox, name, addresses, lost: this.#lost }));
@@ -110,7 +112,7 @@ export class NameFilter {
   }
 }
 
-/** Returns the addresses in a response, and lowers their TTLs in it. */
+/** Returns the addresses in a response and clamps their TTLs in place. */
 function takeAddresses(reply: Uint8Array): readonly IpAddress[] {
   const view = new DataView(reply.buffer, reply.byteOffset, reply.length);
   const lengths: Partial<Record<number, number>> = { [recordType.A]: 4, [recordType.AAAA]: 16 };

@@ -4,55 +4,55 @@ import { type NameKey, nameKey } from "./name.ts";
 /** The names and addresses of an endpoint in one network. */
 export interface Publication {
   /**
-   * In this order: container name, aliases, short id, hostname. PTR answers contain the first name. Names that no DNS
-   * message can carry are ignored.
+   * Container name, aliases, short ID and hostname, in that order. PTR answers use the first. Names that
+   * aren't valid in DNS are ignored.
    */
   readonly names: readonly string[];
   readonly addresses: readonly IpAddress[];
-  /** Set for the names of a service. They hide the same names of containers, even if the service has no address. */
+  /** Service names shadow container names, even when the service has no address. */
   readonly isService?: boolean | undefined;
-  /** The stack of a service. */
+  /** The stack that the service belongs to. */
   readonly stack?: string | undefined;
 }
 
-/** Stands in the place of a stack for the first names of all services, without their aliases. No stack has an empty name. */
+/** Pseudo-stack that indexes every service by its primary name. Real stack names are never empty. */
 export const ownNames = "";
 
 /** The distinct addresses of one name, 4 or 16 bytes each. */
 export type Addresses = Readonly<Record<Family, readonly Uint8Array[]>>;
 
-/** A name and the endpoints that own it. `sum` caches the addresses of all owners until an owner changes. */
+/** The endpoints that share a name. `sum` caches their combined addresses until one changes. */
 interface NameRecord {
   readonly owners: Map<Id, readonly IpAddress[]>;
   sum: Addresses | undefined;
 }
 
-/** A published endpoint. It lists the endpoint's table entries, so that {@link NameTable.withdraw} need not search. */
+/** An endpoint's table entries, tracked so that {@link NameTable.withdraw} doesn't have to scan. */
 interface PublishedEndpoint {
-  /** The map that has the keys: the network's `names` or its `services`. */
+  /** The map that holds `keys`: either the network's `names` or its `services`. */
   readonly names: Map<NameKey, NameRecord>;
   readonly keys: readonly NameKey[];
   readonly addresses: readonly IpAddress[];
-  /** The name for PTR answers, spelled as it was published. */
+  /** The name used in PTR answers, with its original case. */
   readonly firstName: string | undefined;
 }
 
 interface NetworkRecord {
   readonly names: Map<NameKey, NameRecord>;
   readonly services: Map<NameKey, NameRecord>;
-  /** The endpoints with each address, oldest first. PTR answers name the first endpoint. */
+  /** Endpoints by address, oldest first. PTR answers use the oldest. */
   readonly reverse: Map<IpAddress, Set<Id>>;
   readonly endpoints: Map<Id, PublishedEndpoint>;
 }
 
 /**
- * Holds the names and addresses of all endpoints, by network. Several endpoints may share a name or an address. The
- * cost of a change depends only on the changed endpoint, not on the size of the table.
+ * Holds the names and addresses of all endpoints, by network. Several endpoints may share a name or an
+ * address. The cost of a change depends only on the changed endpoint, not on the size of the table.
  */
 export class NameTable {
   readonly #networks = new Map<Id, NetworkRecord>();
 
-  /** Publishes the names and addresses of `endpoint` in `network`. They replace the endpoint's former ones there. */
+  /** Publishes the names and addresses of `endpoint` in `network`, replacing any previous entry. */
   publish(network: Id, endpoint: Id, { names, addresses, isService, stack }: Publication): void {
     this.withdraw(network, endpoint);
     const record = this.#networks.get(network) ?? this.#add(network);
@@ -84,15 +84,15 @@ export class NameTable {
   }
 
   /**
-   * Returns the addresses of `name` in `network`, as bytes. Returns an empty list if the name exists but has no address
-   * of `family`, and undefined if the name does not exist.
+   * Returns the addresses of `name` in `network`, as bytes. Returns an empty list if the name exists but has
+   * no address of `family`, and undefined if the name does not exist.
    */
   addresses(network: Id, name: NameKey, family: Family): readonly Uint8Array[] | undefined {
     const record = this.#networks.get(network);
     return addressesOf(record?.services.get(name) ?? record?.names.get(name), family);
   }
 
-  /** Like {@link addresses}, but knows only the names of services. With `stack`, it knows only those of this stack. */
+  /** Like {@link addresses}, but matches only services, optionally within one `stack`. */
   serviceAddresses(
     network: Id,
     name: NameKey,
@@ -103,10 +103,7 @@ export class NameTable {
     return addressesOf(this.#networks.get(network)?.services.get(key), family);
   }
 
-  /**
-   * Returns the first name of the endpoint that has had `address` for the longest time. Endpoints without a name are
-   * skipped. Returns undefined if there is no such endpoint.
-   */
+  /** Returns the primary name of the oldest named endpoint with `address`, if any. */
   nameOf(network: Id, address: IpAddress): string | undefined {
     const record = this.#networks.get(network);
     for (const endpoint of record?.reverse.get(address) ?? []) {
@@ -116,7 +113,7 @@ export class NameTable {
     return undefined;
   }
 
-  /** Number of networks with at least one endpoint, and number of endpoints in all networks. */
+  /** Number of non-empty networks and total number of endpoints. */
   get size(): { readonly networks: number; readonly endpoints: number } {
     let endpoints = 0;
     for (const record of this.#networks.values()) endpoints += record.endpoints.size;
@@ -135,7 +132,7 @@ export class NameTable {
   }
 }
 
-/** Returns the key of a name among those of one stack. No name's own key begins with a dot. */
+/** Builds a stack-scoped key. The leading dot prevents collisions with ordinary name keys. */
 function inStack(stack: string, key: NameKey): NameKey {
   return `.${stack} ${key}`;
 }
@@ -178,7 +175,7 @@ function removeReverse(reverse: Map<IpAddress, Set<Id>>, address: IpAddress, end
   if (owners?.size === 0) reverse.delete(address);
 }
 
-/** Returns the distinct addresses of several lists. */
+/** Merges address lists, removing duplicates and grouping by family. */
 export function addressesByFamily(owned: Iterable<readonly IpAddress[]>): Addresses {
   const all = new Set<IpAddress>();
   for (const addresses of owned) for (const address of addresses) all.add(address);

@@ -5,60 +5,58 @@ import { type Addresses, addressesByFamily, type NameTable, ownNames } from "./n
 /** A network that a sandbox is attached to. */
 export interface NetworkRef {
   readonly id: Id;
-  /** The network's name. A client can ask for `<name>.<network>` to search this network only. */
+  /** The network's name. A query for `<name>.<network>` searches only this network. */
   readonly name: string;
 }
 
-/** An alias that only one sandbox sees, for a name in one of its networks (Docker's `--link`). */
+/** A sandbox-local alias for a name on one of its networks (Docker's `--link`). */
 interface NetworkLink {
   readonly alias: string;
   readonly network: Id;
-  /**
-   * The target of the alias. It is looked up for each query, so the link still works after its target has restarted.
-   */
+  /** The alias target. Resolved on every query, so the link survives a restart of the target. */
   readonly name: string;
 }
 
-/** A name that only one sandbox sees, for one of the name's addresses (Docker's `--add-host`). */
+/** A sandbox-local mapping from a name to a fixed address (Docker's `--add-host`). */
 interface AddressLink {
   readonly alias: string;
   readonly address: IpAddress;
 }
 
-/** A name that only one sandbox sees. */
+/** A name that is visible to only one sandbox. */
 export type NameLink = NetworkLink | AddressLink;
 
-/** What decides which names one sandbox can see. */
+/** Determines which names a sandbox can resolve. */
 export interface ViewConfig {
-  /** The sandbox's networks, ordered by their preference as default gateway. */
+  /** The sandbox's networks, in gateway priority order. */
   readonly networks: readonly NetworkRef[];
   readonly links?: readonly NameLink[];
-  /** The stacks whose services the sandbox prefers, in this order. */
+  /** Stacks whose services take precedence in lookups, highest priority first. */
   readonly stacks?: readonly string[];
 }
 
 /** The names that one sandbox can see. */
 export interface NameView {
   /**
-   * Returns the addresses of `name`, as bytes. Returns an empty list if the name exists but has no address of `family`,
-   * and undefined if the name does not exist.
+   * Returns the addresses of `name`, as bytes. Returns an empty list if the name exists but has no address of
+   * `family`, and undefined if the name does not exist.
    */
   addresses(name: NameKey, family: Family): readonly Uint8Array[] | undefined;
   /** Returns the names of `address`, preferred name first, or an empty list if the address is unknown. */
   pointers(address: IpAddress): readonly string[];
   /** Whether `name` equals a network's name or is a subdomain of it. */
   underNetwork(name: NameKey): boolean;
-  /** Whether `name` is a network's name, or a domain above one. */
+  /** Whether `name` is a network's name or one of its parent domains. */
   isNetwork(name: NameKey): boolean;
 }
 
-/** The target of a link, with the lookup key of its name. */
+/** A link's target: a network and a name key within it. */
 interface LinkTarget {
   readonly network: Id;
   readonly key: NameKey;
 }
 
-/** All networks with the same name, in gateway order. */
+/** All networks that share a name, in gateway priority order. */
 interface ScopedNetwork {
   readonly ids: readonly Id[];
   readonly key: NameKey;
@@ -66,24 +64,24 @@ interface ScopedNetwork {
 }
 
 /**
- * Creates the view that a sandbox has of `table`.
+ * Creates a sandbox's view of `table`.
  *
- * The view first looks up the whole name in each network. Then it splits the name into `<name>.<network>` and searches
- * only the networks with that name, those with the shortest network name first: `web.my.net` is `web.my` in the network
- * `net` before it is `web` in the network `my.net`. In each of these steps, the first network with an address of the
- * wanted family wins. If networks know the name but have no such address, the search ends without an address.
+ * A lookup first tries the whole name on each network. It then splits the name as `<name>.<network>` and
+ * searches the matching networks, shortest network name first: `web.my.net` is tried as `web.my` on `net`,
+ * then as `web` on `my.net`. At each step, the first network with an address of the requested family wins. If
+ * the name exists but has no address of that family, the search stops with an empty result.
  *
- * A full name, `<name>.<network>.weft.internal`, belongs to the one network with the longest name that fits, as a name belongs to
- * its closest zone. So no container of another network can have it.
+ * A fully qualified `<name>.<network>.weft.internal` resolves only on the network with the longest matching
+ * name, like the closest enclosing zone in DNS, so a container on another network can't claim it.
  *
- * Each step looks at `links` before the names of the networks. An alias therefore hides the same name in a network, as
- * long as the link's target exists. The target of a link is never another link. An alias for an address comes first, as
- * in C libraries, which read /etc/hosts before they ask a name server.
+ * Each step checks `links` first, so an alias shadows a container name as long as its target exists. Links
+ * don't chain. Aliases for fixed addresses take precedence over everything else, just as libc reads
+ * /etc/hosts before querying DNS.
  *
- * The view takes all steps for the names of services before it takes any for links and containers. So no container can
- * hide a service, whatever name it has and whichever network it is on. Among the services, those of `stacks` come first, in this order.
- * Stacks on a shared network often use the same short names. Next comes the service that has the name as its own, so no alias of
- * another service takes its clients.
+ * The whole search runs for services before it runs for links and containers, so a container can never shadow
+ * a service. Services in `stacks` come first, in order, because stacks on a shared network often reuse short
+ * names. After that, a service's primary name beats another service's alias, so an alias can't hijack its
+ * clients.
  */
 export function createView(table: NameTable, { networks, links = [], stacks = [] }: ViewConfig): NameView {
   const ids = networks.map(({ id }) => id);
@@ -140,8 +138,8 @@ function scopesOf(networks: readonly NetworkRef[]): readonly ScopedNetwork[] {
 }
 
 /**
- * Looks up a name in several networks. Returns the addresses from the first network that has any, an empty list if
- * networks know the name but have no address of `family`, and undefined if no network knows the name.
+ * Looks up a name on several networks and returns the first non-empty result. Returns an empty list if the
+ * name exists but has no address of `family`, and undefined if it doesn't exist.
  */
 type LookUp = (networks: readonly Id[], name: NameKey, family: Family) => readonly Uint8Array[] | undefined;
 
@@ -196,7 +194,7 @@ function linksByAlias(
   const sorted = [...links].sort((a, b) => order.indexOf(a.network) - order.indexOf(b.network));
   for (const { alias, network, name } of sorted) {
     const [aliasKey, key] = [nameKey(alias), nameKey(name)];
-    if (aliasKey === undefined || key === undefined) continue; // no DNS message can carry one of these names
+    if (aliasKey === undefined || key === undefined) continue; // not a valid DNS name
     byAlias.set(aliasKey, [...(byAlias.get(aliasKey) ?? []), { network, key }]);
   }
   return byAlias;

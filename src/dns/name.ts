@@ -6,8 +6,8 @@ const largestLabel = 63;
 const largestName = 255;
 
 /**
- * A domain name in the form in which weft looks it up: latin1 text with ASCII letters in lower case (RFC 4343), labels
- * separated by dots, no final dot. The root is "".
+ * A domain name normalized for lookups: latin1, ASCII letters lowercased (RFC 4343), dot-separated labels,
+ * and no trailing dot. The root is "".
  */
 export type NameKey = string;
 
@@ -17,12 +17,13 @@ export interface NameAt {
   readonly end: number;
 }
 
-// Shared buffer, because names are read synchronously, one at a time. Every byte of a name may need an escape.
+// Safe to share because names are parsed synchronously. Doubled in case every byte needs escaping.
 const scratch = Buffer.allocUnsafe(2 * largestName);
 
 /**
  * Reads the uncompressed name at `start`. Returns undefined if the name is malformed, too long, or contains a
- * compression pointer: the first name of a message has no earlier name to point to. A dot inside a label becomes `\.`.
+ * compression pointer: the first name of a message has no earlier name to point to. A dot inside a label
+ * becomes `\.`.
  */
 export function readName(message: Uint8Array, start: number): NameAt | undefined {
   let at = start;
@@ -59,9 +60,9 @@ export function skipName(message: Uint8Array, start: number): number | undefined
 }
 
 /**
- * Encodes a name for a message (RFC 1035 §3.1), with non-ASCII characters in UTF-8. `text` may end in a dot. Returns
- * undefined if a label is empty or longer than 63 bytes, if the name is longer than 255 bytes, or if it contains a
- * backslash, which is an escape character in the text form of names.
+ * Encodes a name in wire format (RFC 1035 §3.1), using UTF-8 for non-ASCII characters. A trailing dot is
+ * allowed. Returns undefined if a label is empty or over 63 bytes, the name is over 255 bytes, or it contains
+ * a backslash (the escape character in presentation format).
  */
 export function encodeName(text: string): Buffer | undefined {
   const trimmed = text.endsWith(".") ? text.slice(0, -1) : text;
@@ -81,7 +82,7 @@ export function nameKey(text: string): NameKey | undefined {
 
 const domainSuffix = `.${weftDomain}`;
 
-/** Returns NAME.NETWORK for NAME.NETWORK.weft.internal, and undefined for a name that is not below weft's domain. */
+/** Strips the suffix from NAME.NETWORK.weft.internal. Returns undefined for other domains. */
 export function belowWeftDomain(name: NameKey): NameKey | undefined {
   return name.endsWith(domainSuffix) ? name.slice(0, -domainSuffix.length) : undefined;
 }

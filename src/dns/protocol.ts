@@ -32,25 +32,25 @@ export const flag = {
 /** Length of a message header in bytes (RFC 1035 §4.1.1). */
 export const headerBytes = 12;
 
-/** Transport of a query. It determines the size limit of the answer. */
+/** The transport a query arrived on, which determines the maximum response size. */
 export type Transport = "udp" | "tcp";
 
 /**
- * The UDP payload size in bytes that weft offers in its OPT records: an unfragmented IPv6 packet holds this much. It
- * limits what upstream servers send to weft. Answers to a client are limited by the size that the client offers.
+ * The EDNS UDP payload size that weft advertises, chosen to fit in an unfragmented IPv6 packet. It limits
+ * upstream responses only; responses to clients use the size that the client advertises.
  */
 export const ourUdpBytes = 1232;
 
-/** Largest answer over UDP to a client without EDNS, in bytes (RFC 1035 §4.2.1). */
+/** Maximum UDP response size for clients without EDNS (RFC 1035 §4.2.1). */
 export const plainUdpBytes = 512;
 
-/** Largest payload of a UDP datagram over IPv4, in bytes. It applies even if the client offers more. */
+/** Maximum UDP payload size over IPv4. Applies even if the client advertises more. */
 export const largestUdpBytes = 65_507;
 
-/** Largest message over TCP, in bytes: its length field has two bytes (RFC 1035 §4.2.2). */
+/** Maximum message size over TCP, set by the two-byte length prefix (RFC 1035 §4.2.2). */
 export const largestTcpBytes = 65_535;
 
-/** Reads the 16-bit number at `offset` in network byte order. Bytes past the end of the message count as 0. */
+/** Reads a big-endian 16-bit integer at `offset`. Out-of-bounds bytes read as 0. */
 export function readUint16(message: Uint8Array, offset: number): number {
   return ((message[offset] ?? 0) << 8) | (message[offset + 1] ?? 0);
 }

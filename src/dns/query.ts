@@ -1,9 +1,9 @@
 import { readName, skipName } from "./name.ts";
 import { classIn, flag, headerBytes, type Rcode, rcode, readUint16, recordType } from "./protocol.ts";
 
-/** The question of a query. `bytes` is the name, type and class as the client sent them. */
+/** A query's question section. `bytes` holds the name, type and class exactly as sent. */
 export interface Question {
-  /** Lookup key of the name, see NameKey. */
+  /** The normalized name; see NameKey. */
   readonly name: string;
   readonly type: number;
   readonly bytes: Uint8Array;
@@ -11,44 +11,45 @@ export interface Question {
 
 /** The contents of a query's OPT record (RFC 6891 §6.1.2). */
 export interface Edns {
-  /** Largest UDP payload that the client accepts, in bytes. */
+  /** Maximum UDP payload size that the client accepts. */
   readonly udpBytes: number;
   readonly dnssecOk: boolean;
 }
 
 /**
- * The readable parts of a query, which the response repeats. `flags` is the second 16-bit word of the header.
+ * The parts of a query that could be parsed, to be echoed in the response. `flags` is the header's second
+ * 16-bit word.
  *
- * Absent parts are set to undefined instead of being left out. All queries then have the same shape for the JavaScript
- * engine, and the resolver answers three times as many per second.
+ * Missing fields are set to undefined rather than omitted. That gives every query the same object shape in
+ * V8, which triples the resolver's throughput.
  */
 export interface PartialQuery {
   readonly id: number;
   readonly flags: number;
-  /** Undefined if the question could not be read. */
+  /** Undefined if the question could not be parsed. */
   readonly question: Question | undefined;
   readonly edns: Edns | undefined;
 }
 
-/** A query with a question. */
+/** A query whose question was parsed successfully. */
 export interface Query extends PartialQuery {
   readonly question: Question;
 }
 
-/** Tells what to do with an incoming message: ignore it, refuse it with `rcode`, or answer it. */
+/** How to handle an incoming message: drop it, reject it with `rcode`, or answer it. */
 export type Incoming =
   | { readonly kind: "drop" }
   | { readonly kind: "refuse"; readonly query: PartialQuery; readonly rcode: Rcode }
   | { readonly kind: "answer"; readonly query: Query };
 
 const drop: Incoming = { kind: "drop" };
-/** Length of a record's type, class, TTL and data length, which follow its name. */
+/** Size of the fixed fields after a record's name: TYPE, CLASS, TTL and RDLENGTH. */
 const recordFixedBytes = 10;
 
 /**
- * Parses a message from a client. Never throws. Malformed messages are refused with FORMERR, or dropped if they are too
- * short to contain an id. Responses are dropped. Opcodes other than QUERY are refused with NOTIMP, classes other than
- * IN with REFUSED, and EDNS versions other than 0 with BADVERS (RFC 6891 §6.1.3). Only the first question is used.
+ * Parses a client message. Never throws. Drops responses and messages too short to contain an ID. Rejects
+ * malformed messages with FORMERR, opcodes other than QUERY with NOTIMP, classes other than IN with REFUSED,
+ * and EDNS versions other than 0 with BADVERS (RFC 6891 §6.1.3). Only the first question is used.
  */
 export function parseQuery(message: Uint8Array): Incoming {
   if (message.length < 2) return drop;
@@ -73,7 +74,7 @@ export function parseQuery(message: Uint8Array): Incoming {
   return { kind: "answer", query };
 }
 
-/** Returns a copy of the query that stays valid after the memory of its message is reused. */
+/** Copies a query so that it stays valid after the receive buffer is reused. */
 export function copyQuery(query: Query): Query {
   return { ...query, question: { ...query.question, bytes: new Uint8Array(query.question.bytes) } };
 }
@@ -82,9 +83,7 @@ function refusal(id: number, flags: number, code: Rcode): Incoming {
   return { kind: "refuse", query: { id, flags, question: undefined, edns: undefined }, rcode: code };
 }
 
-/**
- * Whether the message consists of one question and no records. Most queries do, and need no search for an OPT record.
- */
+/** Fast path: most queries have one question and no records, so there is no OPT record to find. */
 function hasOneQuestionOnly(message: Uint8Array): boolean {
   const records = readUint16(message, 6) | readUint16(message, 8) | readUint16(message, 10);
   return readUint16(message, 4) === 1 && records === 0;
@@ -107,7 +106,7 @@ function findOpt(message: Uint8Array, start: number): Opt {
     const fixed = skipName(message, at);
     if (fixed === undefined || fixed + recordFixedBytes > message.length) return "broken";
     if (readUint16(message, fixed) === recordType.OPT) {
-      // A message has at most one OPT record, with the root's name, in the additional section (RFC 6891 §6.1.1).
+      // Only one OPT record is allowed, in the additional section and with the root name (RFC 6891 §6.1.1).
       if (found !== "none" || i < beforeAdditional || fixed !== at + 1) return "broken";
       found = readOpt(message, fixed);
     }

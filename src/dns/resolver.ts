@@ -6,44 +6,45 @@ import type { Question } from "./query.ts";
 import { addressOfReverseName, isPrivateReverseName } from "./reverse-name.ts";
 
 /**
- * TTL of weft's own records, in seconds. It is short because a restarted container may have a new address at once.
- * Docker uses 600 s (moby: daemon/libnetwork/resolver.go, respTTL), so its clients may use a dead address for minutes.
+ * TTL of weft's records. Kept short because a container's address can change on restart. Docker uses 600 s
+ * (moby: daemon/libnetwork/resolver.go, respTTL), so its clients can use a stale address for minutes.
  */
 export const ttlSeconds = 5;
 
-/** Returns a random integer from 0 up to, but not including, `bound`. */
+/** Returns a random integer in [0, `bound`). */
 export type RandomBelow = (bound: number) => number;
 
-/** The contents of a response. All records have the type of the question. */
+/** The contents of a response. All records are of the queried type. */
 export interface Answer {
   readonly kind: "answer";
   readonly rcode: Rcode;
   /** The AA flag: whether this server is authoritative for the name. */
   readonly authoritative: boolean;
-  /** The name that the question's name stands for, as in a message. Without it, the records belong to the question's. */
+  /** CNAME target in wire format. If unset, the records belong to the queried name. */
   readonly canonicalName?: Uint8Array;
-  /** The data of each record. */
+  /** The RDATA of each record. */
   readonly records: readonly Uint8Array[];
 }
 
-/** An answer, or "unknown" if the sandbox's networks do not know the name and upstream servers may. */
+/** An answer, or "unknown" if the name isn't on the sandbox's networks and may exist upstream. */
 export type Resolution = Answer | { readonly kind: "unknown" };
 
 const unknown: Resolution = { kind: "unknown" };
 /**
- * The answer for a name that exists but has no record of the wanted type. It contains no SOA record, so clients do not
- * cache it (RFC 2308 §2.2).
+ * NODATA: the name exists but has no record of the queried type. The response has no SOA record, so clients
+ * don't cache it (RFC 2308 §2.2).
  */
 const noData: Answer = { kind: "answer", rcode: rcode.NOERROR, authoritative: true, records: [] };
 const noSuchName: Answer = { kind: "answer", rcode: rcode.NXDOMAIN, authoritative: true, records: [] };
 const serverFailure: Answer = { kind: "answer", rcode: rcode.SERVFAIL, authoritative: false, records: [] };
 
 /**
- * Answers a question from the sandbox's view. A and AAAA answers contain all addresses in random order, PTR answers one
- * name. The answer has no records if the name exists but has no address of the wanted family or no record of the wanted
- * type, and for SRV queries below an existing name.
+ * Resolves a question against the sandbox's view. A and AAAA answers list all addresses in random order, and
+ * PTR answers have one name. Returns NODATA if the name exists but has no record of the queried type, and for
+ * SRV queries under an existing name.
  *
- * No name of weft's domain is left to upstream servers. The host's server may know the names of networks that the sandbox is not on.
+ * Names in weft's domain are never forwarded, because the host's name server could leak names from networks
+ * that the sandbox isn't attached to.
  */
 export function resolve(question: Question, view: NameView, random: RandomBelow): Resolution {
   const { name, type } = question;
@@ -55,7 +56,7 @@ export function resolve(question: Question, view: NameView, random: RandomBelow)
   if (name === weftDomain) return noData;
   const scoped = belowWeftDomain(name);
   if (scoped === undefined) return unknown;
-  // After NXDOMAIN for a network's own name, a cache may deny all names below it (RFC 8020).
+  // NXDOMAIN for a network name would let caches assume that nothing exists under it (RFC 8020).
   return view.isNetwork(scoped) ? noData : noSuchName;
 }
 
@@ -66,23 +67,23 @@ export function resolve(question: Question, view: NameView, random: RandomBelow)
 const serviceName = /^[^.]+\._?(?:tcp|udp|sctp)\.(.+)$/s;
 
 /**
- * Whether `name` is a service name below the name of an endpoint. Upstream servers cannot know such a service. There
- * are no SRV records here either, because endpoints do not publish their ports by name.
+ * Whether `name` is an SRV name under a known endpoint. Upstream servers can't resolve it, and weft has no
+ * SRV records either, because endpoints don't have named ports.
  */
 function isServiceOfKnownName(name: NameKey, view: NameView): boolean {
   const owner = serviceName.exec(name)?.[1];
   return owner !== undefined && view.addresses(owner, 4) !== undefined;
 }
 
-/** Whether the question asks for the addresses of a name without a dot. The root does not count as such a name. */
+/** Whether this is an A or AAAA query for a single-label name. Excludes the root. */
 export function asksForBareName({ name, type }: Question): boolean {
   return (type === recordType.A || type === recordType.AAAA) && name !== "" && !name.includes(".");
 }
 
 /**
- * Answers a query for an unknown name if there are no upstream servers. The answer is NXDOMAIN for names that only weft
- * could know: names without a dot, names under a network's name, and reverse names of private addresses. Otherwise it
- * is SERVFAIL. The root always exists, so it does not count as a name without a dot.
+ * Answers a query for an unknown name when there are no upstream servers. Returns NXDOMAIN for names that
+ * could only be local: single-label names, names under a network name, and reverse names of private
+ * addresses. Returns SERVFAIL for everything else, including the root.
  */
 export function resolveUnknown(name: NameKey, view: NameView): Answer {
   const ours = (name !== "" && !name.includes(".")) || view.underNetwork(name) || isPrivateReverseName(name);
@@ -100,7 +101,7 @@ function resolvePointer(name: NameKey, type: number, view: NameView): Resolution
   if (pointers.length === 0) return unknown;
   if (type !== recordType.PTR) return noData;
   for (const pointer of pointers) {
-    // The name may be too long together with the network's name. Then the shorter name is used.
+    // Fall back to the short name if the network-qualified name is too long to encode.
     const data = encodeName(pointer);
     if (data !== undefined) return positive([data]);
   }
@@ -118,7 +119,7 @@ function shuffled<T>(values: readonly T[], random: RandomBelow): readonly T[] {
   for (let i = result.length - 1; i > 0; i--) {
     const j = random(i + 1);
     const [a, b] = [result[i], result[j]];
-    if (a === undefined || b === undefined) break; // never: both indices are in range
+    if (a === undefined || b === undefined) break; // unreachable: indices are valid
     result[i] = b;
     result[j] = a;
   }

@@ -9,18 +9,18 @@ import { answerLimit, encodeAnswer, encodeRefusal } from "./response.ts";
 export type Reply = Uint8Array | undefined;
 
 /**
- * Answers one message. Never throws or rejects, and keeps no reference to `message`. Returns a promise only if upstream
- * servers are asked: names of endpoints are answered without a turn of the event loop.
+ * Answers one message. Never throws or rejects, and doesn't retain `message`. Returns a promise only for
+ * forwarded queries; endpoint names are answered synchronously.
  */
 export type Respond = (message: Uint8Array, transport: Transport) => Reply | Promise<Reply>;
 
-/** A query for a name that the sandbox's networks do not know. */
+/** A query for a name that doesn't exist on the sandbox's networks. */
 export interface ForwardRequest {
   readonly query: Query;
   readonly transport: Transport;
 }
 
-/** Asks upstream servers. Returns a complete response with the query's id, or undefined if forwarding was cancelled. */
+/** Forwards a query upstream. Returns a full response with the query's ID, or undefined if canceled. */
 export type Forward = (request: ForwardRequest) => Reply | Promise<Reply>;
 
 export interface ResponderInit {
@@ -28,13 +28,11 @@ export interface ResponderInit {
   readonly view: () => NameView;
   readonly random: RandomBelow;
   readonly counters: DnsCounters;
-  /**
-   * Returns how to ask the sandbox's upstream servers. Without any, `resolveUnknown` answers queries for unknown names.
-   */
+  /** Returns the sandbox's forwarder. If there is none, `resolveUnknown` handles unknown names. */
   readonly upstreams?: () => Forward | undefined;
 }
 
-/** Creates the function that answers the queries of one sandbox. */
+/** Creates the query handler for one sandbox. */
 export function createResponder(init: ResponderInit): Respond {
   const { counters } = init;
   const count = (reply: Reply): Reply => {
@@ -53,7 +51,7 @@ export function createResponder(init: ResponderInit): Respond {
       const reply = answer(init, message, transport);
       return reply instanceof Promise ? reply.then(count, () => failed(message)) : count(reply);
     } catch {
-      return failed(message); // no message from a client may stop the server
+      return failed(message); // client input must never crash the server
     }
   };
 }

@@ -14,12 +14,12 @@ import { type Answer, ttlSeconds } from "./resolver.ts";
 
 /** Length of an OPT record without options, in bytes. */
 export const optBytes = 11;
-/** Length of a record without its data, in bytes: compression pointer, type, class, TTL and data length. */
+/** Record size excluding RDATA: compression pointer, TYPE, CLASS, TTL and RDLENGTH. */
 const recordOverhead = 12;
-/** Compression pointer to the name in the question (RFC 1035 §4.1.4). Records thus repeat the client's spelling. */
+/** Compression pointer to the question name (RFC 1035 §4.1.4), so records echo the client's case. */
 const pointerToQuestion = 0xc000 | headerBytes;
 
-/** Returns the largest size in bytes of an answer to `query`. */
+/** Returns the maximum response size for `query`, in bytes. */
 export function answerLimit(query: PartialQuery, transport: Transport): number {
   if (transport === "tcp") return largestTcpBytes;
   const offered = query.edns?.udpBytes ?? plainUdpBytes;
@@ -27,8 +27,8 @@ export function answerLimit(query: PartialQuery, transport: Transport): number {
 }
 
 /**
- * Encodes the response to `query` with as many records of `answer` as fit into `limit` bytes. `limit` must be at least
- * 512. The TC flag is set if records are missing, and the client then asks again over TCP.
+ * Encodes a response with as many records as fit in `limit` bytes, which must be at least 512. Sets TC if any
+ * are left out, so that the client retries over TCP.
  */
 export function encodeAnswer(query: Query, answer: Answer, limit: number): Buffer {
   const { records, canonicalName } = answer;
@@ -53,9 +53,7 @@ export function encodeAnswer(query: Query, answer: Answer, limit: number): Buffe
   return message;
 }
 
-/**
- * Encodes a response without records and with the code `rcode`. It repeats the question if the question could be read.
- */
+/** Encodes an error response with no records. Echoes the question if it could be parsed. */
 export function encodeRefusal(query: PartialQuery, rcode: number): Buffer {
   const length =
     headerBytes + (query.question?.bytes.length ?? 0) + (query.edns === undefined ? 0 : optBytes);
@@ -92,7 +90,7 @@ function writeRecord(
   type: number,
   data: Uint8Array | undefined,
 ): number {
-  if (data === undefined) return start; // never: `encodeAnswer` counts the records first
+  if (data === undefined) return start; // unreachable: the caller checks the count
   message.writeUInt16BE(name, start);
   message.writeUInt16BE(type, start + 2);
   message.writeUInt16BE(classIn, start + 4);
@@ -103,8 +101,8 @@ function writeRecord(
 }
 
 /**
- * Writes an OPT record if the query had one. It contains weft's UDP payload size and the client's DO bit, but no
- * options (RFC 6891 §6.1.2, RFC 3225 §3).
+ * Writes an OPT record if the query had one. It contains weft's UDP payload size and the client's DO bit, but
+ * no options (RFC 6891 §6.1.2, RFC 3225 §3).
  */
 export function writeOpt(message: Buffer, start: number, query: PartialQuery, rcode: number): void {
   if (query.edns === undefined) return;

@@ -8,49 +8,42 @@ import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
 import { type StartTimer, systemTimer, type Timer } from "./timers.ts";
 
-/** The dependencies of a {@link RestartingResolver}. Only tests set them. */
+/** Test overrides for the dependencies of {@link RestartingResolver}. */
 export interface RestartingResolverInit {
-  /** Starts a DNS service. */
   readonly startService?: () => DnsService;
   readonly startTimer?: StartTimer;
-  /** Returns the time in ms from a monotonic clock. */
+  /** Monotonic clock, in ms. */
   readonly now?: () => number;
 }
 
-/** An event of a {@link RestartingResolver}. */
 export type ResolverEvent =
-  /** The worker thread ended unexpectedly or could not be started. The resolver starts a new one. */
+  /** The worker thread exited unexpectedly or failed to start. It will be restarted. */
   | { readonly kind: "crashed"; readonly error: WeftError }
-  /** After a restart, `sandbox` could not be served again. The resolver tries again every 10 s. */
+  /** DNS for `sandbox` could not be restored after a restart. Retried every 10 s. */
   | { readonly kind: "not-served"; readonly sandbox: Id; readonly error: WeftError };
 
-/**
- * Opens the two bound sockets of a sandbox. It is called again after each crash, because a crash closes the sockets.
- */
+/** Binds a sandbox's UDP and TCP sockets. Called again after each crash, which closes them. */
 export type OpenSockets = () => ServerFds;
 
-/** A caller that waits for the next service. */
+/** A caller waiting for the DNS service to restart. */
 interface Waiter {
   readonly resolve: (service: DnsService) => void;
   readonly reject: (error: WeftError) => void;
 }
 
-/** A crash after this much running time, in ms, counts as the first crash again. */
+/** The restart backoff resets once the service has stayed up this long. */
 const stableMs = 60_000;
-/**
- * Delay before the restart after the second crash in a row, in ms. It doubles with each further crash, up to
- * `longestDelayMs`.
- */
+/** Restart delay after the second consecutive crash. Doubles each time, up to `longestDelayMs`. */
 const firstDelayMs = 200;
 const longestDelayMs = 10_000;
 
 /**
- * Runs the DNS service of a host and restarts it after crashes. The new {@link DnsService} gets all names, views and
- * servers of the old one and serves the same sandboxes. The first restart is immediate. If crashes follow each other,
- * the delay before each restart grows.
+ * Supervises the host's {@link DnsService}. After a crash, it starts a new instance and restores all names,
+ * views, upstreams and sandbox listeners. The first restart is immediate, and repeated crashes back off
+ * exponentially.
  *
- * Requests wait while no service runs. A request that was interrupted by a crash is repeated with the next service. It
- * fails if that service crashes too or cannot start, so that no caller waits for ever.
+ * Requests wait while the service is down. A request interrupted by a crash is retried once on the next
+ * instance, and fails if that one also crashes or can't start, so callers never wait forever.
  */
 export class RestartingResolver {
   readonly events = new Events<ResolverEvent>();
@@ -62,10 +55,10 @@ export class RestartingResolver {
   readonly #views = new Map<Id, ViewConfig>();
   readonly #forwardings = new Map<Id, Forwarding>();
   readonly #rules = new Map<Id, NameRules>();
-  /** By network id, then by endpoint id. */
+  /** Keyed by network ID, then endpoint ID. */
   readonly #names = new Map<Id, Map<Id, Publication>>();
   readonly #served = new Map<Id, OpenSockets>();
-  /** Timers for the next attempts to serve sandboxes that could not be served after a restart. */
+  /** Retry timers for sandboxes whose listeners could not be restored after a restart. */
   readonly #retries = new Map<Id, Timer>();
   /** Undefined between a crash and the next start. */
   #service: DnsService | undefined;
@@ -75,7 +68,7 @@ export class RestartingResolver {
   #crashesInRow = 0;
   #closed = false;
 
-  /** Starts the first service without waiting for it. */
+  /** Starts the service without waiting for it to become ready. */
   constructor(init: RestartingResolverInit = {}) {
     this.#startService = init.startService ?? (() => new DnsService());
     this.#startTimer = init.startTimer ?? systemTimer;
@@ -83,7 +76,7 @@ export class RestartingResolver {
     this.#start();
   }
 
-  /** See {@link DnsService.serve}. Also rejects with the errors of `open`. */
+  /** See {@link DnsService.serve}. Also rejects if `open` throws. */
   async serve(sandbox: Id, open: OpenSockets): Promise<void> {
     await this.#run((service) => service.serve(sandbox, open()));
     this.#served.set(sandbox, open);
@@ -100,7 +93,7 @@ export class RestartingResolver {
       await service?.stop(sandbox);
     } catch (error) {
       if (this.#closed || service?.isOver !== true) throw error;
-      // The crash has closed the sandbox's sockets.
+      // The crash already closed the sandbox's sockets.
     }
   }
 
@@ -146,14 +139,14 @@ export class RestartingResolver {
     return this.#run((service) => service.flush());
   }
 
-  /** See {@link DnsService.stats}. Each new service starts with counters of zero. */
+  /** See {@link DnsService.stats}. Counters reset on restart. */
   stats(): Promise<DnsStats> {
     return this.#run((service) => service.stats());
   }
 
   /**
-   * Ends the service after it has handled all earlier requests. Requests that wait for a service are rejected. All
-   * descriptors are closed when the promise resolves.
+   * Stops the service after it finishes pending requests. Requests waiting for a restart are rejected.
+   * Resolves once all file descriptors are closed.
    */
   async close(): Promise<void> {
     this.#closed = true;
@@ -163,16 +156,13 @@ export class RestartingResolver {
     await this.#service?.close();
   }
 
-  /** Returns the service, or undefined if none runs. Throws CONTROLLER_CLOSED. */
+  /** Returns the running service, if any. Throws CONTROLLER_CLOSED after close(). */
   #current(): DnsService | undefined {
     if (this.#closed) throw closedError();
     return this.#service?.isOver === true ? undefined : this.#service;
   }
 
-  /**
-   * Runs `work` with the current service. If no service runs, or the service crashes meanwhile, runs it with the next
-   * one.
-   */
+  /** Runs `work` on the current service, or on its replacement if it is down or crashes midway. */
   async #run<T>(work: (service: DnsService) => Promise<T>): Promise<T> {
     const service = this.#current();
     if (service !== undefined) {
@@ -190,8 +180,8 @@ export class RestartingResolver {
   }
 
   /**
-   * Starts a service with the names, views and sandboxes of the former one. Names come before listeners, so that no
-   * client gets NXDOMAIN for a name that exists.
+   * Starts a service and restores the previous instance's state. Names are loaded before the listeners start,
+   * so that clients never get a spurious NXDOMAIN.
    */
   #start(): void {
     this.#startedAt = this.#now();
@@ -210,12 +200,12 @@ export class RestartingResolver {
     for (const { resolve } of this.#waiters.splice(0)) resolve(service);
   }
 
-  /** Serves a sandbox that the former service served. If this fails, emits one event and tries again every 10 s. */
+  /** Restores a sandbox's listeners after a restart. On failure, emits one event and retries every 10 s. */
   async #serveAgain(service: DnsService, sandbox: Id, open: OpenSockets, isFirst = true): Promise<void> {
     try {
       await service.serve(sandbox, open());
     } catch (error) {
-      if (service.isOver || this.#served.get(sandbox) !== open) return; // no longer this service's task
+      if (service.isOver || this.#served.get(sandbox) !== open) return; // superseded
       const retry = () => {
         this.#retries.delete(sandbox);
         void this.#serveAgain(service, sandbox, open, false);
@@ -233,7 +223,7 @@ export class RestartingResolver {
   #handleCrash(service: DnsService, error: unknown): void {
     if (this.#service !== service || this.#closed) return;
     this.#service = undefined;
-    for (const sandbox of [...this.#retries.keys()]) this.#cancelRetry(sandbox); // the next service serves them
+    for (const sandbox of [...this.#retries.keys()]) this.#cancelRetry(sandbox); // the restart restores them
     this.events.emit({ kind: "crashed", error: weftError(error) });
     this.#scheduleRestart();
   }

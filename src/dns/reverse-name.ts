@@ -6,9 +6,7 @@ const v6Suffix = ".ip6.arpa";
 const decimalByte = /^(0|[1-9][0-9]{0,2})$/;
 const nibble = /^[0-9a-f]$/;
 
-/**
- * Returns the address that a reverse name stands for (RFC 1035 §3.5, RFC 3596 §2.5), or undefined for any other name.
- */
+/** Returns the address in a reverse DNS name, or undefined (RFC 1035 §3.5, RFC 3596 §2.5). */
 export function addressOfReverseName(name: NameKey): IpAddress | undefined {
   if (name.endsWith(v4Suffix)) return ipv4Of(name.slice(0, -v4Suffix.length).split("."));
   if (name.endsWith(v6Suffix)) return ipv6Of(name.slice(0, -v6Suffix.length).split("."));
@@ -31,11 +29,11 @@ function zones(first: number, count: number, parent: string): readonly string[] 
   return Array.from({ length: count }, (_, i) => `${first + i}.${parent}`);
 }
 
-/** Returns `levels` zero labels of a reverse IPv6 name. */
+/** Returns `levels` "0." labels for an ip6.arpa name. */
 const zeros = (levels: number) => "0.".repeat(levels);
 
 /**
- * Reverse zones of addresses that public servers do not know: private, shared, loopback, link-local, documentation and
+ * Reverse zones that public DNS doesn't serve: private, shared, loopback, link-local, documentation and
  * unique local addresses (RFC 6303 §4, RFC 7793).
  */
 const privateZones: ReadonlySet<string> = new Set([
@@ -48,7 +46,7 @@ const privateZones: ReadonlySet<string> = new Set([
   `1.${zeros(31)}ip6.arpa`,
 ]);
 
-/** Whether `name` is the reverse name of a private address. Public servers cannot answer queries for such names. */
+/** Whether `name` is in a private reverse zone, which public servers can't resolve. */
 export function isPrivateReverseName(name: NameKey): boolean {
   if (!name.endsWith(".arpa")) return false;
   let zone = name;

@@ -6,45 +6,41 @@ import { listenTcp } from "./tcp-listener.ts";
 import { type StartTimer, systemTimer } from "./timers.ts";
 import { listenUdp } from "./udp-listener.ts";
 
-/**
- * Descriptors of a UDP and a TCP socket for IPv4. Both are bound, usually in another network namespace. Their ports may
- * differ.
- */
+/** Bound IPv4 UDP and TCP sockets, usually in another network namespace. Their ports may differ. */
 export interface ServerFds {
   readonly udpFd: number;
   readonly tcpFd: number;
 }
 
-/** The dependencies of a DNS server. */
 export interface ServerInit extends ServerFds {
   readonly respond: Respond;
   readonly counters: DnsCounters;
-  /** {@link defaultTcpLimits} by default. */
+  /** Defaults to {@link defaultTcpLimits}. */
   readonly limits?: TcpLimits;
-  /** Places for TCP connections. By default, only `limits` applies. */
+  /** Shared pool of TCP connection slots. By default, only `limits` applies. */
   readonly places?: ConnectionPlaces;
-  /** The system's timers by default. */
+  /** Defaults to system timers. */
   readonly startTimer?: StartTimer;
 }
 
-/** The running DNS server of a sandbox. */
+/** A sandbox's running DNS server. */
 export interface DnsServer {
-  /** Stops the server. Its descriptors are closed when the promise resolves. May be called more than once. */
+  /** Stops the server and resolves once its file descriptors are closed. Idempotent. */
   close(): Promise<void>;
 }
 
 const unlimited: ConnectionPlaces = { take: () => true, release: () => {} };
 
 /**
- * Serves DNS over UDP and TCP. The server takes over the descriptors. {@link DnsServer.close} closes them, and so does a
- * failed start. Rejects with KERNEL if one of the sockets cannot be used.
+ * Serves DNS over UDP and TCP. Takes ownership of both file descriptors, closing them in
+ * {@link DnsServer.close} or if startup fails. Rejects with KERNEL if either socket is unusable.
  */
 export async function serveDns(init: ServerInit): Promise<DnsServer> {
   const { udpFd, tcpFd, respond, counters } = init;
   const limits = init.limits ?? defaultTcpLimits;
   const startTimer = init.startTimer ?? systemTimer;
   const places = init.places ?? unlimited;
-  // Start both listeners at once, so that neither descriptor is without an owner for even a turn of the event loop.
+  // Start both listeners in the same tick, so that neither file descriptor is ever left unowned.
   const [udp, tcp] = await Promise.allSettled([
     listenUdp(udpFd, respond, counters),
     listenTcp(tcpFd, { respond, counters, limits, startTimer, places }),

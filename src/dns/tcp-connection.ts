@@ -5,24 +5,23 @@ import type { Reply, Respond } from "./responder.ts";
 import type { StartTimer, Timer } from "./timers.ts";
 import { type TurnBudget, workOf } from "./turn-budget.ts";
 
-/** Limits for the TCP clients of one sandbox. */
+/** Per-sandbox limits for DNS over TCP. */
 export interface TcpLimits {
-  /** Largest number of connections. A new connection replaces the one that has been idle for the longest time. */
+  /** At the limit, a new connection evicts the one that has been idle longest. */
   readonly maxConnections: number;
-  /** Largest query in bytes. A longer query ends the connection. */
+  /** Maximum query size. A larger query closes the connection. */
   readonly maxQueryBytes: number;
-  /** Reading from a connection pauses while more than this many bytes of answers wait to be sent on it. */
+  /** Reads pause while a connection's write buffer exceeds this size. */
   readonly maxUnsentBytes: number;
-  /** Reading from a connection pauses while this many of its queries wait for upstream servers. */
+  /** Reads pause while a connection has this many queries pending upstream. */
   readonly maxWaiting: number;
-  /** A connection ends after this time without a complete query, in ms (RFC 7766 §6.2.3). */
+  /** A connection is closed after this long without a complete query (RFC 7766 §6.2.3). */
   readonly idleMs: number;
 }
 
 /**
- * Limits that no honest client reaches: 64 connections, queries of 4 KiB, 64 KiB of unsent answers, 64 waiting queries,
- * 10 s of idle time. A sandbox can thus use at most about 64 · 200 KiB of memory in this process, and as much in the
- * kernel.
+ * Generous enough that well-behaved clients never hit them. They cap a sandbox's memory use at about 64 × 200
+ * KiB in this process, plus the same again in the kernel.
  */
 export const defaultTcpLimits: TcpLimits = {
   maxConnections: 64,
@@ -32,14 +31,13 @@ export const defaultTcpLimits: TcpLimits = {
   idleMs: 10_000,
 };
 
-/** One sandbox's access to the places for connections that all sandboxes share. */
+/** A sandbox's handle on the pool of connection slots shared by all sandboxes. */
 export interface ConnectionPlaces {
-  /** Takes a place. Returns false if none is available to this sandbox. */
+  /** Acquires a slot. Returns false if none is available to this sandbox. */
   take(): boolean;
   release(): void;
 }
 
-/** The dependencies of a TCP listener. */
 export interface TcpInit {
   readonly respond: Respond;
   readonly counters: DnsCounters;
@@ -48,18 +46,17 @@ export interface TcpInit {
   readonly places: ConnectionPlaces;
 }
 
-/** The dependencies of a TCP connection. */
 export interface TcpConnectionInit extends TcpInit {
-  /** The work budget that all connections of the sandbox share. */
+  /** Work budget shared by all of the sandbox's connections. */
   readonly budget: TurnBudget;
   /** Called for each complete query. */
   readonly onQuery: () => void;
 }
 
 /**
- * Answers the queries of one TCP connection. Clients may send several queries without waiting for the answers (RFC 7766
- * §6.2.1.1). The connection ends when the client ends it, when it is idle for too long, or when a query is too long.
- * The socket must allow half-open connections, so that a client can end its side and still read the answers.
+ * Serves DNS on one TCP connection, with support for pipelining (RFC 7766 §6.2.1.1). The connection closes on
+ * client EOF, idle timeout, or an oversized query. The socket must allow half-open connections, so that a
+ * client can close its write side and still read responses.
  */
 export class TcpConnection {
   readonly #socket: Socket;
@@ -84,28 +81,26 @@ export class TcpConnection {
       this.#clientEnded = true;
       this.#pump();
     });
-    socket.on("error", () => {}); // "close" follows; a reset concerns only the client
+    socket.on("error", () => {}); // "close" follows; a reset only affects the client
     socket.on("close", () => this.#timer.stop());
   }
 
-  /** Whether a query of this connection waits for upstream servers. */
+  /** Whether any query on this connection is pending upstream. */
   get isWaiting(): boolean {
     return this.#waiting > 0;
   }
 
-  /** Closes the connection at once, even if answers are still to be sent. */
+  /** Closes the connection immediately, discarding unsent responses. */
   cut(): void {
     if (this.#socket.destroyed) return;
     this.#init.counters.connectionsCut++;
     this.#socket.destroy();
   }
 
-  /**
-   * Answers the queries received so far. Reading pauses while the answers have no room or the work budget is used up.
-   */
+  /** Answers buffered queries. Pauses reads under backpressure or when the work budget runs out. */
   #pump(): void {
     if (this.#socket.destroyed) return;
-    this.#socket.cork(); // sends the answers to pipelined queries together
+    this.#socket.cork(); // batch the responses to pipelined queries
     const allAnswered = this.#answerAll();
     this.#socket.uncork();
     if (!allAnswered) this.#socket.pause();
@@ -113,7 +108,7 @@ export class TcpConnection {
     else if (this.#waiting === 0) this.#socket.end();
   }
 
-  /** Returns false if queries may be left, because answers have no room or the work budget is used up. */
+  /** Returns false if it stopped early because of backpressure or an exhausted work budget. */
   #answerAll(): boolean {
     const { budget, onQuery } = this.#init;
     while (this.#hasRoom()) {

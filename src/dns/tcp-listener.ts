@@ -6,15 +6,15 @@ import { TcpConnection, type TcpInit } from "./tcp-connection.ts";
 import { TurnBudget } from "./turn-budget.ts";
 
 /**
- * Send buffer of each connection, in bytes. It holds answers that a client does not read. The kernel doubles the value
- * for its own overhead. Without this limit, the buffer may grow to 4 MB per connection.
+ * Per-connection SO_SNDBUF, which bounds the responses queued for a client that isn't reading. The kernel
+ * doubles it for overhead. Without it, each buffer can grow to 4 MB.
  */
 const kernelUnsentBytes = 65_536;
 
 /**
- * Answers DNS queries over TCP. `fd` is a bound TCP socket, which may already listen. The listener takes over the
- * descriptor, and closes it if this fails. Rejects with the error of the socket. Returns a function that closes the
- * socket and all connections. Its promise resolves when their descriptors are closed.
+ * Serves DNS on `fd`, a bound TCP socket that may already be listening. Takes ownership of `fd`; on failure,
+ * closes it and rejects with the socket error. Returns a function that closes the listener and all
+ * connections, and resolves once their file descriptors are closed.
  */
 export async function listenTcp(fd: number, init: TcpInit): Promise<() => Promise<void>> {
   const owned = ownFd(fd);
@@ -27,7 +27,7 @@ export async function listenTcp(fd: number, init: TcpInit): Promise<() => Promis
     closeIfStillOwned(owned);
     throw error;
   }
-  server.on("error", () => init.counters.connectionsRefused++); // accept failed: no descriptors left
+  server.on("error", () => init.counters.connectionsRefused++); // accept failed: out of fds
   const closed = new Promise<void>((resolve) => server.once("close", resolve));
   return async () => {
     if (server.listening) server.close();
@@ -47,18 +47,15 @@ function listen(server: Server, fd: number): Promise<void> {
 }
 
 /**
- * Holds the TCP connections of one sandbox and limits their number. When the limit is reached, a new connection
- * replaces the one whose last query is the oldest, so idle connections cannot keep new clients out. A connection that
- * waits for upstream servers is replaced only if all connections do.
+ * Tracks and limits one sandbox's TCP connections. At the limit, a new connection evicts the least recently
+ * used one, so idle connections can't lock out new clients. Connections with a pending upstream query are
+ * evicted last.
  */
 class TcpConnections {
   readonly #init: TcpInit;
   /** Shared by all connections. */
   readonly #budget = new TurnBudget();
-  /**
-   * The connections that occupy a place, ordered by the time of their last query, or of their start if they had none.
-   * The oldest comes first.
-   */
+  /** Connections that hold a slot, least recently used first. */
   readonly #live = new Set<TcpConnection>();
   readonly #sockets = new Set<Socket>();
 
@@ -66,12 +63,12 @@ class TcpConnections {
     this.#init = init;
   }
 
-  /** All sockets that are not closed yet. */
+  /** All open sockets. */
   get sockets(): ReadonlySet<Socket> {
     return this.#sockets;
   }
 
-  /** Serves a new connection, or closes it if no place is available. */
+  /** Serves a new connection, or closes it if no slot is available. */
   add(socket: Socket): void {
     const { counters } = this.#init;
     if (!this.#makeRoom()) {
@@ -93,16 +90,13 @@ class TcpConnections {
     });
   }
 
-  /**
-   * Takes a place for a new connection, if necessary by closing an old one. Returns false if there is no place, and
-   * this sandbox has no connection to close.
-   */
+  /** Acquires a slot, evicting one of this sandbox's connections if needed. Returns false on failure. */
   #makeRoom(): boolean {
     const { limits, places } = this.#init;
     if (this.#live.size < limits.maxConnections && places.take()) return true;
     const idlest = this.#idlest();
     if (idlest === undefined) return false;
-    this.#forget(idlest); // `cut` closes the descriptor now, but "close" is emitted later
+    this.#forget(idlest); // the fd closes now, but "close" is emitted later
     idlest.cut();
     return places.take();
   }

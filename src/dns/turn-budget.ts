@@ -4,20 +4,17 @@ import type { Reply } from "./responder.ts";
 const bytesPerUnit = 512;
 /** Default budget: about 0.5 ms of work. */
 const unitsPerTurn = 128;
-/** Units of work for a query to upstream servers, which opens sockets and enters their network namespace. */
+/** Cost of a forwarded query, which has to enter a network namespace and open sockets. */
 const forwardingUnits = 16;
 
 let turn = 0;
 let isEnding = false;
 
-/**
- * Returns the number of the current turn of this thread's event loop. All callbacks for input that arrived together see
- * the same number.
- */
+/** Returns this thread's event loop iteration count. I/O callbacks in one iteration see the same value. */
 export function currentTurn(): number {
   if (!isEnding) {
     isEnding = true;
-    // setImmediate() callbacks run after the callbacks for the current input.
+    // setImmediate() callbacks run after this iteration's I/O callbacks.
     setImmediate(() => {
       isEnding = false;
       turn++;
@@ -26,16 +23,15 @@ export function currentTurn(): number {
   return turn;
 }
 
-/** Returns the units of work for answering one query: 1 for a short answer that needs no upstream server. */
+/** Returns the cost of a reply in work units. A short, locally resolved answer costs 1. */
 export function workOf(reply: Reply | Promise<Reply>): number {
   if (reply instanceof Promise) return forwardingUnits;
   return 1 + Math.floor((reply?.length ?? 0) / bytesPerUnit);
 }
 
 /**
- * Limits the work for one sandbox in each turn of the event loop, so that a sandbox that floods its resolver cannot
- * delay others for long. Callers that find the budget used up can wait for a later turn. They continue in the order in
- * which they began to wait.
+ * Limits one sandbox's work per event loop iteration, so that a query flood can't starve other sandboxes.
+ * Once the budget is spent, callers can wait for a later iteration and are resumed in FIFO order.
  */
 export class TurnBudget {
   readonly #perTurn: number;
@@ -44,12 +40,12 @@ export class TurnBudget {
   #left = 0;
   #scheduled = false;
 
-  /** `perTurn` is the budget of each turn, in units of {@link workOf}. */
+  /** `perTurn` is the budget per event loop iteration, in {@link workOf} units. */
   constructor(perTurn = unitsPerTurn) {
     this.#perTurn = perTurn;
   }
 
-  /** Units left in this turn. 0 or less if the budget is used up. */
+  /** Units left in this iteration. Zero or negative once the budget is spent. */
   get left(): number {
     const turn = currentTurn();
     if (turn !== this.#turn) this.#left = this.#perTurn;
@@ -57,12 +53,12 @@ export class TurnBudget {
     return this.#left;
   }
 
-  /** Subtracts `units` from this turn's budget. The last piece of work in a turn may exceed the budget. */
+  /** Charges `units` to this iteration's budget. The last charge may overdraw it. */
   use(units: number): void {
     this.#left -= units;
   }
 
-  /** Calls `resume` once, in a later turn with budget left. */
+  /** Calls `resume` once, in a later iteration that has budget available. */
   wait(resume: () => void): void {
     this.#waiting.push(resume);
     this.#schedule();
@@ -74,7 +70,7 @@ export class TurnBudget {
     setImmediate(() => this.#resumeWaiting());
   }
 
-  /** Callers that wait again during this loop are queued behind all other callers. */
+  /** A resumed caller that waits again goes to the back of the queue. */
   #resumeWaiting(): void {
     this.#scheduled = false;
     while (this.left > 0) {

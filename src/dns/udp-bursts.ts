@@ -3,44 +3,44 @@ import type { DnsCounters } from "./counters.ts";
 import type { Reply, Respond } from "./responder.ts";
 import { TurnBudget, workOf } from "./turn-budget.ts";
 
-/** Bytes kept of a query. Longer datagrams are truncated, which usually makes them invalid. */
+/** Maximum query size. Longer datagrams are truncated, which usually makes them invalid. */
 const maxQueryBytes = 4096;
-/** Largest number of datagrams received by one system call. */
+/** Maximum number of datagrams to receive per system call. */
 const maxPerCall = 64;
 /**
- * Largest number of datagrams held for a later turn. It is several times the number that one system call, or Node
- * itself, receives in a turn.
+ * Maximum number of deferred datagrams: several times what one system call, or Node itself, reads per event
+ * loop iteration.
  */
 const maxHeld = 256;
 
-/** A datagram that is answered in a later turn of the event loop. */
+/** A query deferred to a later event loop iteration. */
 interface HeldQuery {
   readonly message: Buffer;
   readonly from: Ipv4Peer;
 }
 
-/** The dependencies of {@link UdpBursts}. */
 export interface UdpBurstsInit {
   readonly respond: Respond;
   readonly counters: DnsCounters;
-  /** Sends an answer that came from upstream servers, after {@link UdpBursts.handle} has returned. */
+  /** Sends an upstream answer that arrives after {@link UdpBursts.handle} has returned. */
   readonly sendLater: (reply: Reply, to: Ipv4Peer) => void;
 }
 
 let batch: DatagramBatch | undefined;
 
-/** Returns the batch that all sockets of this thread share. Each socket leaves it empty. */
+/** Returns the batch buffer shared by this thread's sockets. Each user must leave it empty. */
 function sharedBatch(): DatagramBatch {
   batch ??= new DatagramBatch({ slots: maxPerCall, maxBytes: maxQueryBytes, replyBytes: 1 << 17 });
   return batch;
 }
 
 /**
- * Answers the queries to one UDP socket in batches. After Node has received a datagram, one system call receives the
- * datagrams behind it and another sends the answers. This costs a third of the time that Node needs per datagram.
+ * Answers queries on one UDP socket in batches. When Node delivers a datagram, one system call reads the
+ * datagrams queued behind it and another sends the responses. Per datagram, this takes a third of the time of
+ * going through Node.
  *
- * The work per turn of the event loop is limited, so that a sandbox that floods its resolver cannot delay others for
- * long. Datagrams beyond the limit are held for later turns.
+ * Work per event loop iteration is limited, so that a query flood can't starve other sandboxes. Excess
+ * datagrams are deferred to later iterations.
  */
 export class UdpBursts {
   readonly #batch = sharedBatch();
@@ -54,7 +54,7 @@ export class UdpBursts {
     this.#init = init;
   }
 
-  /** Answers a datagram that Node received, then the datagrams that wait behind it. */
+  /** Answers a datagram delivered by Node, then any others queued on the socket. */
   handle(message: Buffer, from: Ipv4Peer): void {
     const query = message.subarray(0, maxQueryBytes);
     if (this.#held.length > 0 || this.#budget.left <= 0) {
@@ -66,7 +66,7 @@ export class UdpBursts {
     this.#flush();
   }
 
-  /** Drops the held datagrams. Call it before the socket is closed. */
+  /** Drops deferred queries. Call this before closing the socket. */
   end(): void {
     this.#held = [];
   }
@@ -79,7 +79,7 @@ export class UdpBursts {
         if (this.#budget.left > 0) this.#answer(this.#batch.message(slot), slot);
         else this.#hold(this.#batch.message(slot), this.#batch.peer(slot));
       }
-      this.#flush(); // the next call reuses the memory
+      this.#flush(); // the next read reuses the buffer
       left = received === wanted;
     }
   }
@@ -96,7 +96,7 @@ export class UdpBursts {
   #answerHeld(): void {
     while (this.#budget.left > 0) {
       const next = this.#held.shift();
-      if (next === undefined) return; // Node reports datagrams that have arrived since
+      if (next === undefined) return; // Node delivers any newer datagrams
       this.#answer(next.message, this.#batch.place(next.from));
       this.#flush(); // the next datagram reuses the slot
     }
@@ -107,7 +107,7 @@ export class UdpBursts {
     try {
       return this.#batch.receive(this.#fd, wanted);
     } catch {
-      this.#init.counters.dropped++; // a pending error of the socket, which the kernel reports once
+      this.#init.counters.dropped++; // a pending socket error, reported only once
       return 0;
     }
   }

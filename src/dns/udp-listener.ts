@@ -5,25 +5,21 @@ import { closeIfStillOwned, ownFd } from "./fd.ts";
 import type { Reply, Respond } from "./responder.ts";
 import { UdpBursts } from "./udp-bursts.ts";
 
-/**
- * Limit for answers that wait in memory because the socket's send buffer is full, in bytes. Further answers are
- * dropped, which UDP allows. It applies to answers from upstream servers.
- */
+/** Limit on forwarded responses queued behind a full send buffer. Any excess is dropped. */
 const maxUnsentBytes = 1 << 20;
 /**
- * Requested receive buffer in bytes. The kernel charges about 800 bytes for each waiting query. It grants at most twice
- * net.core.rmem_max, which is 416 KiB by default. The default buffer is half as large and too small for 200
- * simultaneous queries. A lost query delays its client by seconds.
+ * Requested receive buffer size. The kernel charges about 800 bytes per queued query and caps the buffer at
+ * twice net.core.rmem_max, or 416 KiB by default. The default buffer is half that, too small for 200
+ * concurrent queries, and a dropped query stalls its client for seconds.
  */
 const receiveBufferBytes = 1 << 19;
 
 /**
- * Answers DNS queries over UDP. `fd` is a bound IPv4 UDP socket. The listener takes over the descriptor, and closes it
- * if this fails. Rejects with the error of the socket. Returns a function that closes the socket. Its promise resolves
- * when the descriptor is closed.
+ * Serves DNS on `fd`, a bound IPv4 UDP socket. Takes ownership of `fd`; on failure, closes it and rejects
+ * with the socket error. Returns a function that closes the socket and resolves once it is closed.
  *
- * Node's socket waits for queries and delivers the first datagram of a burst. {@link UdpBursts} receives and answers
- * the rest with its own system calls. Answers from upstream servers are sent through Node's socket.
+ * Node's socket delivers the first datagram of a burst, and {@link UdpBursts} handles the rest with direct
+ * system calls. Forwarded responses are sent through Node's socket.
  */
 export async function listenUdp(
   fd: number,
@@ -43,7 +39,7 @@ export async function listenUdp(
     throw error;
   }
   let open = true;
-  socket.on("error", () => counters.dropped++); // one answer could not be sent; later ones may succeed
+  socket.on("error", () => counters.dropped++); // one send failed; later ones may succeed
   const bursts = new UdpBursts(fd, {
     respond,
     counters,
@@ -77,7 +73,7 @@ function send(socket: Socket, reply: Reply, to: Ipv4Peer, counters: DnsCounters)
   else socket.send(reply, to.port, to.address);
 }
 
-/** Replaces Node's name lookup, which costs a turn of the event loop. The destinations are always addresses. */
+/** Bypasses Node's asynchronous name lookup, since destinations are always IP addresses. */
 function addressItself(
   host: string,
   _options: unknown,

@@ -5,13 +5,13 @@ import type { Publication } from "./name-table.ts";
 import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
 
-/** A request to the DNS worker, which answers it. "stats" is answered with DnsStats, and the others with undefined. */
+/** A request to the DNS worker. "stats" returns DnsStats, and the others return undefined. */
 export type DnsRequest =
   | {
       readonly kind: "serve";
       readonly sandbox: Id;
       readonly fds: ServerFds;
-      /** One shared number. The worker sets it to 1 when it takes over the descriptors. */
+      /** Shared flag that the worker sets to 1 when it takes ownership of the file descriptors. */
       readonly taken: Int32Array;
     }
   | { readonly kind: "stop"; readonly sandbox: Id }
@@ -19,12 +19,12 @@ export type DnsRequest =
   | { readonly kind: "stats" }
   | { readonly kind: "close" };
 
-/** A change that the DNS worker makes without an answer. */
+/** A one-way update to the DNS worker. There is no response. */
 export type DnsChange =
   | { readonly kind: "view"; readonly sandbox: Id; readonly config: ViewConfig }
   | { readonly kind: "forward"; readonly sandbox: Id; readonly forwarding: Forwarding }
   | { readonly kind: "restrict"; readonly sandbox: Id; readonly rules: NameRules | undefined }
-  /** The addresses of the {@link DnsNews} with this number are open. */
+  /** Acknowledges the {@link DnsNews} with this number: the firewall now allows its addresses. */
   | { readonly kind: "opened"; readonly number: number }
   | { readonly kind: "flush-cache" }
   | {
@@ -35,11 +35,11 @@ export type DnsChange =
     }
   | { readonly kind: "withdraw"; readonly network: Id; readonly endpoint: Id };
 
-/** What the DNS worker tells unasked. */
+/** A name lookup that the DNS worker reports to the main thread. */
 export interface DnsNews {
   readonly number: number;
   readonly lookup: NameLookup;
 }
 
-/** A message to the DNS worker, see WorkerThread. */
+/** A message to the DNS worker; see WorkerThread. */
 export type ToDnsWorker = DnsChange | WorkerCall<DnsRequest>;

@@ -5,34 +5,34 @@ import type { LabelDigests } from "../policy/index.ts";
 import type { HeldObject, Wanted } from "../reconciler/index.ts";
 import type { TableEntry } from "./answers.ts";
 
-/** What the other hosts of the cluster hear of: an endpoint, the host's own address in a network, or an entry of a driver's table. */
+/** A record published to other hosts: an endpoint, a host's network address, or a driver table entry. */
 export interface Announcement {
   readonly id: Id;
   readonly network: Id;
-  /** The names by which others find the endpoint. A host's own address has none. */
+  /** The endpoint's DNS names. Empty for a host address. */
   readonly names: readonly string[];
   readonly addresses: readonly IpAddress[];
-  /** Absent unless weft itself plans the way to the endpoint. */
+  /** Set only if weft programs the data path to the endpoint itself. */
   readonly macAddress?: MacAddress | undefined;
-  /** Set for an entry of a driver's table, which has no names and no addresses. */
+  /** Set for a driver table entry, which has no names or addresses. */
   readonly entry?: TableEntry | undefined;
-  /** Set if the endpoint belongs to a task of a service. */
+  /** Set if the endpoint belongs to a service task. */
   readonly backend?: Backend | undefined;
-  /** The container's labels, as policies select it. Absent while they are unknown. */
+  /** Digests of the container's labels, for policy selectors. Unset until the labels are known. */
   readonly labels?: LabelDigests | undefined;
-  /** What the endpoint's driver tells the drivers on the other hosts. */
+  /** Driver-specific data for the drivers on other hosts. */
   readonly announced?: Readonly<Record<string, string>> | undefined;
 }
 
-/** The type of held objects that announce an endpoint. Their `spec` is an {@link Announcement}. */
+/** The `type` of a {@link HeldObject} whose `spec` is an {@link Announcement}. */
 export const announcementType = "announcement";
 
-/** Returns the held object by which the other hosts hear of an endpoint. */
+/** Returns the plan object that announces an endpoint to other hosts. */
 export function announced(spec: Announcement): HeldObject {
   return { kind: "held", type: announcementType, id: spec.id, spec, within: [] };
 }
 
-/** Returns the object by which the other hosts hear of an entry. */
+/** Returns the plan object that announces a driver table entry to other hosts. */
 export function announcedEntry(network: Id, entry: TableEntry): Wanted {
   const name = JSON.stringify([network, entry.table, entry.key]);
   const id = createHash("sha256").update(name).digest("hex") as Id; // 64 hexadecimal digits

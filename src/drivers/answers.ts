@@ -1,4 +1,4 @@
-// What drivers answer. weft keeps the answers in its records, so that it makes the same plans after a restart.
+// Results of driver calls. They are persisted so that weft computes the same plans after a restart.
 import { z } from "zod";
 import type { Id } from "../core/index.ts";
 import {
@@ -13,13 +13,13 @@ import {
   recordOf,
 } from "../store/index.ts";
 
-/** A driver's answer to createNetwork: a JSON object of the driver's own format. It holds the facts that plans rely on. */
+/** The result of createNetwork: driver-specific JSON with the host facts that planning depends on. */
 export const NetworkAnswer = mapOf(z.unknown());
 export type NetworkAnswer = z.infer<typeof NetworkAnswer>;
 
 /**
- * Returns a function that reads a network's answer in the format of one driver, and throws STORE if it does not fit. Every plan
- * reads the answer, so the function checks each answer only once.
+ * Creates a parser for a network's driver state that throws STORE if it doesn't match `schema`. Results are
+ * memoized because every plan reads the state.
  */
 export function answerReader<Answer extends NetworkAnswer>(
   schema: z.ZodType<Answer>,
@@ -32,52 +32,49 @@ export function answerReader<Answer extends NetworkAnswer>(
   };
 }
 
-/** A route in the sandbox besides the default route. */
+/** A non-default route in the sandbox. */
 const StaticRoute = recordOf({
   destination: PrefixText,
-  /** Absent if the destination is directly on the link. */
+  /** Unset for an on-link destination. */
   gateway: AddressText.optional(),
 });
 export type StaticRoute = z.infer<typeof StaticRoute>;
 
-/** A driver's answer to join. */
+/** The result of a driver's join call. */
 export const JoinAnswer = recordOf({
-  /**
-   * The link in the host's namespace that weft moves into the sandbox. Absent if the plan creates the link in the
-   * sandbox.
-   */
+  /** Host link for weft to move into the sandbox. Unset if the plan creates the link in the sandbox. */
   link: z.string().optional(),
-  /** The prefix of the interface's name in the sandbox, such as `eth`. */
+  /** Interface name prefix in the sandbox, such as `eth`. */
   interfacePrefix: z.string().optional(),
   gateways: arrayOf(AddressText),
-  /** The families whose default route leads to the link itself, without a gateway. */
+  /** Address families whose default route is on-link, with no gateway. */
   defaultOnLink: arrayOf(FamilyNumber).optional(),
-  /** The families in which routers on the wire may give the sandbox its default route, by advertisements. */
+  /** Address families in which the sandbox may get its default route from router advertisements. */
   advertised: arrayOf(FamilyNumber).optional(),
   staticRoutes: arrayOf(StaticRoute),
-  /** This host's own addresses in a network in which each host has others. */
+  /** This host's addresses, on networks that assign separate addresses to each host. */
   hostAddresses: arrayOf(InterfaceAddressText).optional(),
-  /** What the drivers on the other hosts have to know to reach the endpoint, such as a public key. */
+  /** Data that drivers on other hosts need to reach the endpoint, such as a public key. */
   announced: mapOf(z.string()).optional(),
   /** True if the endpoint has no gateway and needs none. */
   disableGatewayService: z.boolean(),
 });
 export type JoinAnswer = z.infer<typeof JoinAnswer>;
 
-/** An endpoint on another host of the cluster, or the address of that host itself in the network. */
+/** An endpoint on another host, or that host's own address on the network. */
 export const RemoteEndpoint = recordOf({
   addresses: arrayOf(AddressText),
   macAddress: MacText,
-  /** The address at which the other host receives the network's packets (VTEP). */
+  /** The remote host's tunnel endpoint (VTEP) address. */
   vtep: AddressText,
-  /** See EncryptingHost. Absent if the other host cannot encrypt. */
+  /** See EncryptingHost. Unset if the remote host doesn't support encryption. */
   epoch: z.string().optional(),
-  /** What the driver on the other host answered to join as `announced`. */
+  /** The `announced` data from the remote driver's join result. */
   announced: mapOf(z.string()).optional(),
 });
 export type RemoteEndpoint = z.infer<typeof RemoteEndpoint>;
 
-/** An entry of a driver's table. Each host has its own entries, so two hosts can use the same key. */
+/** A driver table entry. Entries are scoped per host, so two hosts can use the same key. */
 export const TableEntry = recordOf({
   table: z.string().max(255),
   key: z.string().max(255),

@@ -13,37 +13,34 @@ import type { Wanted } from "../reconciler/index.ts";
 import type { JoinAnswer, NetworkAnswer, RemoteEndpoint, TableEntry } from "./answers.ts";
 import type { ParentUser } from "./parent/parent.ts";
 
-/** Options by their full names, such as `com.docker.network.bridge.name`. */
+/** Driver options, keyed by full name, such as `com.docker.network.bridge.name`. */
 export type DriverOptions = Readonly<Record<string, string>>;
 
-/** The properties of a driver. */
+/** What a driver supports and what it needs from weft. */
 export interface DriverCapabilities {
-  /** Whether its networks exist on one host or on all hosts of a cluster. */
+  /** Whether the driver's networks are local to one host or span the cluster. */
   readonly scope: "local" | "global";
-  /** True if weft allocates addresses for its networks. The drivers host and null need none. */
+  /** Whether weft allocates addresses for the driver's networks. False for `host` and `null`. */
   readonly needsAddresses: boolean;
-  /** True if there can be only one network of this driver. */
+  /** True if the driver supports only one network. */
   readonly single: boolean;
-  /** True if sandboxes on its networks find each other by name, through the resolver at 127.0.0.11. */
+  /** Whether sandboxes get service discovery through the embedded DNS resolver at 127.0.0.11. */
   readonly names: boolean;
-  /**
-   * True if the host forwards the traffic of its networks. weft then lets that traffic pass other firewalls on the
-   * host.
-   */
+  /** Set if the host routes the networks' traffic, which weft then allows through other host firewalls. */
   readonly forwards?: true;
-  /** True if endpoints are in the host's own network namespace. */
+  /** True if endpoints use the host's network namespace. */
   readonly hostNetns: boolean;
   /**
-   * True if the driver's methods change the host themselves instead of only planning. weft records each call before it
-   * makes it. After a crash in between, it calls the method that undoes the call.
+   * True if the driver's methods modify the host directly instead of returning plans. weft records each call
+   * before making it, and calls the inverse method if a crash interrupts it.
    */
   readonly imperative: boolean;
 }
 
-/** An address pool of a network, with the addresses that are reserved for the network itself. */
+/** A network's address pool, with its reserved gateway and auxiliary addresses. */
 export interface DriverPool {
   readonly family: Family;
-  /** The IPAM driver's name for the space that the pool belongs to. */
+  /** The IPAM address space that the pool belongs to. */
   readonly addressSpace?: string;
   readonly pool: Prefix;
   readonly gateway?: InterfaceAddress | undefined;
@@ -59,7 +56,7 @@ export interface DriverNetwork {
   readonly ipv4: boolean;
   readonly ipv6: boolean;
   readonly pools: readonly DriverPool[];
-  /** The driver's answer to {@link Driver.createNetwork}. It is kept in the network's record. */
+  /** Driver state returned by {@link Driver.createNetwork} and stored in the network record. */
   readonly answer: NetworkAnswer;
 }
 
@@ -71,173 +68,166 @@ export interface DriverEndpoint {
   readonly addresses: readonly InterfaceAddress[];
   readonly macAddress?: MacAddress | undefined;
   /**
-   * The ports that its sandbox publishes, as the user specified them. Only imperative drivers need them: for others, weft
-   * publishes the ports ({@link Driver.ports}).
+   * The sandbox's published ports, as the user specified them. Only imperative drivers need these; for other
+   * drivers, weft publishes ports through {@link Driver.ports}.
    */
   readonly ports?: readonly PortSpec[] | undefined;
 }
 
-/** The addresses that the driver chose for an endpoint. It may choose only addresses that weft left open. */
+/** Addresses that the driver assigned to an endpoint. It may only fill in those weft left unset. */
 export interface EndpointAnswer {
   readonly addresses?: readonly InterfaceAddress[];
   readonly macAddress?: MacAddress;
 }
 
-/** A host of the cluster. */
+/** A host in the cluster. */
 export interface ClusterHost {
-  /** The address at which it receives the packets of networks that span hosts. */
+  /** The host's data path address for multi-host networks. */
   readonly address: IpAddress;
   /** True for this host. */
   readonly isSelf: boolean;
 }
 
-/** A sandbox, as drivers see it, and the endpoint's interface in it. */
+/** The sandbox that an endpoint joins, and the endpoint's interface in it. */
 export interface DriverJoin {
   readonly sandboxId: Id;
   readonly netns: NetnsRef;
   /** The name of the interface in the sandbox. */
   readonly ifname: string;
-  /** True if ports of the sandbox are published. */
+  /** True if the sandbox has published ports. */
   readonly publishes: boolean;
 }
 
-/** A published port at the sandbox's own address. The network decides who can reach it there. */
+/** A published port on the sandbox's own address. The network determines who can reach it directly. */
 export interface OpenPort {
   readonly address: IpAddress;
   readonly protocol: PortProtocol;
   readonly port: number;
 }
 
-/** How a network publishes ports, for each family. */
+/** How a network publishes ports, per address family. */
 export interface Publishing {
   /**
-   * - `nat`: weft reserves a port of the host and redirects its packets to the sandbox.
-   * - `routed`: the port is open at the sandbox's own address. No port of the host is taken.
+   * - `nat`: weft reserves a host port and forwards it to the sandbox.
+   * - `routed`: the port is opened on the sandbox's address, and no host port is used.
    * - `none`: nothing is published.
    */
   readonly mode: Readonly<Record<Family, "nat" | "routed" | "none">>;
-  /** The host's address for published ports that name no address. Default: all addresses of the host. */
+  /** Host address to bind when a published port doesn't specify one. Defaults to all addresses. */
   readonly hostAddress?: IpAddress | undefined;
 }
 
-/** The published ports that lead to a sandbox through one of its endpoints. */
+/** The ports that a sandbox publishes through one endpoint. */
 export interface Publication {
-  /** The ports of the host whose packets go to the endpoint's addresses. */
+  /** Host ports that are DNATed to the endpoint's addresses. */
   readonly translated: readonly PublishedPort[];
-  /** The published ports at the endpoint's own addresses. */
+  /** Ports opened directly on the endpoint's addresses. */
   readonly open: readonly OpenPort[];
 }
 
-/**
- * Where a network meets a physical segment. Its sandboxes share the segment with machines that weft does not manage.
- */
+/** A network's attachment to a physical segment shared with machines that weft doesn't manage. */
 export interface Underlay {
   /**
-   * The link of the host by which frames leave to the other machines: the parent of a macvlan or ipvlan network, even
-   * if it is a VLAN sub-interface, or a bridge with a link of the host as a port.
+   * The host link that connects to the segment: a macvlan or ipvlan parent (possibly a VLAN subinterface), or
+   * a bridge with a host interface attached.
    */
   readonly link: string;
-  /** If `link` is a bridge: the link of the host that is its port. */
+  /** If `link` is a bridge, the host interface attached to it. */
   readonly port?: string | undefined;
   /** The largest packet that a sandbox can send, in bytes. */
   readonly mtu: number;
-  /**
-   * True if the link routes, as for ipvlan in mode l3. Sandboxes then neither send nor answer ARP and neighbour
-   * discovery.
-   */
+  /** Set for routed links such as ipvlan L3, where sandboxes don't use ARP or neighbor discovery. */
   readonly routed?: true | undefined;
-  /**
-   * True if sandboxes send with the link's own MAC address, as for ipvlan. Default: they have addresses of their own.
-   */
+  /** Set if sandboxes share the link's MAC address, as with ipvlan, instead of having their own. */
   readonly sharesMac?: true | undefined;
   /**
-   * When the link must receive frames for any MAC address. A bridge's port must always; the parent of a macvlan in mode
-   * passthru must while a sandbox is joined. Default: never.
+   * When the link must be promiscuous: always for a bridge port, and while a sandbox is attached for a
+   * passthru macvlan parent. Defaults to never.
    */
   readonly promiscuous?: "always" | "while joined" | undefined;
 }
 
 /** Addresses that the host itself will have on a physical segment. */
 export interface HostAddresses {
-  /** The link on which weft checks that nobody else uses the addresses. */
+  /** The link on which to probe for address conflicts. */
   readonly link: string;
   readonly addresses: readonly IpAddress[];
 }
 
-/** What weft has to know from the driver before it allocates a network's addresses. */
+/** Driver requirements that affect address allocation for a network. */
 export interface AddressingNeeds {
-  /** The families for which weft allocates no gateway address, unless the user names one. */
+  /** Address families that get no gateway address unless the user specifies one. */
   readonly skipGateway: readonly Family[];
-  /** True if the network cannot have a way out, whatever the user asked for. */
+  /** Forces the network to be internal, regardless of what the user requested. */
   readonly internal?: true;
 }
 
 /**
- * A network driver. It has the methods of Docker's plugin protocol
- * (https://docs.docker.com/engine/extend/plugins_network/), and pure functions that plan.
+ * A network driver: the methods of Docker's plugin protocol
+ * (https://docs.docker.com/engine/extend/plugins_network/) plus pure planning functions.
  *
- * The methods of a native driver only check and answer. Those of a plugin change the host. Answers are kept in the
- * records. {@link planNetwork} and {@link planEndpoint} read only records, so weft makes the same plans after a
- * restart.
+ * A native driver's methods only validate and return results, whereas a plugin's methods modify the host.
+ * Results are stored in the records. {@link planNetwork} and {@link planEndpoint} depend only on records, so
+ * they produce the same plans after a restart.
  */
 export interface Driver extends DriverChanges {
   readonly name: string;
   readonly capabilities: DriverCapabilities;
   /**
-   * Set if networks can meet a physical segment. They then have the option `weft.conflict_probe`: before a sandbox takes an address,
-   * weft asks the segment whether it is in use.
+   * Set if networks can attach to a physical segment. Enables the `weft.conflict_probe` option, which checks
+   * that an address is unused on the segment before assigning it to a sandbox.
    */
   readonly underlay?: DriverUnderlay | undefined;
-  /** Set if weft publishes ports through the networks. */
+  /** Set if weft handles port publishing for the driver's networks. */
   readonly ports?: DriverPorts | undefined;
-  /** Set if all frames of a sandbox pass a bridge of the host. Only then can a network have policies. */
+  /** Set if all sandbox traffic crosses a host bridge. Required for network policies. */
   readonly bridging?: DriverBridging | undefined;
-  /** Set if weft connects the networks over the hosts of a cluster. */
+  /** Set if weft connects the driver's networks across cluster hosts. */
   readonly cluster?: DriverCluster | undefined;
-  /** Set if the driver keeps tables in the gossip of a cluster's networks. */
+  /** Set if the driver shares tables between hosts over gossip. */
   readonly tables?: DriverTables | undefined;
   /**
-   * Asks a driver in another process whether its networks are for all hosts of a cluster. Default: the scope in
-   * {@link capabilities}. Throws PLUGIN_UNREACHABLE.
+   * Queries an out-of-process driver for its scope, overriding the one in {@link capabilities}. Throws
+   * PLUGIN_UNREACHABLE.
    */
   askScope?(): Promise<DriverCapabilities["scope"]>;
   /**
-   * Finds the driver's process, if it has one of its own. weft calls this before it creates a network. Throws
-   * DRIVER_NOT_FOUND and PLUGIN_UNREACHABLE.
+   * Connects to an out-of-process driver. Called before a network is created. Throws DRIVER_NOT_FOUND or
+   * PLUGIN_UNREACHABLE.
    */
   activate?(): Promise<void>;
-  /** Checks the options of a network before anything is allocated. Throws INVALID_OPTION and UNKNOWN_OPTION. */
+  /** Validates network options before anything is allocated. Throws INVALID_OPTION or UNKNOWN_OPTION. */
   checkNetwork(
     network: Omit<DriverNetwork, "pools" | "answer" | "id">,
   ): AddressingNeeds | Promise<AddressingNeeds>;
   /**
-   * Reads the facts in the network's answer again, such as the MTU of a link. Returns the new answer, or undefined if
-   * nothing has changed. If the answer is new, weft plans the network and its endpoints again.
+   * Re-reads the host facts in the network's driver state, such as link MTUs. Returns the new state, which
+   * makes weft replan the network and its endpoints, or undefined if nothing changed.
    *
-   * weft calls this at a start, when the host's links changed, and before it reports drift. It must be quick.
+   * Called at startup, when the host's links change, and before reporting drift, so it must be fast.
    */
   refreshAnswer?(network: DriverNetwork): NetworkAnswer | undefined;
-  /** Returns how many endpoints the network can have at a time. Default: any number. */
+  /** Returns the maximum number of endpoints on the network. Unlimited by default. */
   endpointLimit?(network: DriverNetwork): number | undefined;
   /**
-   * Returns true if weft chooses no MAC addresses for endpoints: they have that of the link that they are built on, or
-   * the driver answers one to {@link createEndpoint}.
+   * Returns true if weft should not generate MAC addresses, because endpoints inherit the parent's MAC or the
+   * driver returns one from {@link createEndpoint}.
    */
   decidesMac?(network: DriverNetwork): boolean;
   /**
-   * Explains why the kernel refused to create an endpoint's link, by reading the host again. Returns undefined if the
-   * kernel's own error says it best.
+   * Inspects the host to explain why the kernel failed to create an endpoint's link. Returns undefined to
+   * keep the original kernel error.
    */
   explainRefusal?(
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     refusal: KernelError,
   ): WeftError | undefined;
-  /** Returns details about an endpoint, for inspection. */
+  /** Returns driver-specific endpoint details for inspect output. */
   endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint): Promise<Readonly<Record<string, unknown>>>;
-  /** Returns the objects that the host must have for the network. Pure. */
+  /** Returns the desired host objects for a network. Must be pure. */
   planNetwork(network: DriverNetwork): readonly Wanted[];
-  /** Returns the objects that the host must have for an endpoint in a sandbox. Pure. */
+  /** Returns the desired host objects for an endpoint that has joined a sandbox. Must be pure. */
   planEndpoint(
     network: DriverNetwork,
     endpoint: DriverEndpoint,
@@ -246,22 +236,22 @@ export interface Driver extends DriverChanges {
   ): readonly Wanted[];
 }
 
-/** The methods by which an imperative driver changes the host. A dry run calls none of them. */
+/** The methods in which an imperative driver modifies the host. Never called in a dry run. */
 export interface DriverChanges {
   /**
-   * Gives a network of the whole cluster what has to be unique among `others`, such as a VNI. Returns options that the network gets
-   * on all hosts. Only the leader calls it, and only for the scope `global`. Before a leader allocates its first network, it calls
-   * this for the existing ones, with the options that they have got.
+   * Allocates cluster-wide resources that must be unique among `others`, such as a VNI, and returns options
+   * to apply on every host. Called only on the leader, for `global` scope. Before its first allocation, a new
+   * leader replays this call for existing networks with their allocated options.
    */
   allocateNetwork?(
     network: Omit<DriverNetwork, "answer">,
     others: readonly Omit<DriverNetwork, "answer">[],
   ): Promise<DriverOptions>;
-  /** Undoes {@link allocateNetwork}, also if that call has failed. After a crash, the next leader may call it again. */
+  /** Undoes {@link allocateNetwork}, even a failed one. May be called again after a leader crash. */
   freeNetwork?(network: Id): Promise<void>;
   /**
-   * Creates a network. `others` are the driver's existing networks, and for a driver whose traffic the host forwards,
-   * all such networks. If it rejects, it leaves nothing behind.
+   * Creates a network, leaving nothing behind on failure. `others` lists the driver's existing networks and,
+   * if the driver sets `forwards`, those of every other driver that does.
    */
   createNetwork(
     network: Omit<DriverNetwork, "answer">,
@@ -283,87 +273,84 @@ export interface DriverChanges {
   ): Promise<JoinAnswer>;
   leave(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   /**
-   * Called when the endpoint becomes its sandbox's default gateway. `revokeExternalConnectivity` is called when it no
-   * longer is. After a crash, an imperative driver may get that call without this one.
+   * Called when the endpoint becomes its sandbox's default gateway, and undone by
+   * `revokeExternalConnectivity`. After a crash, an imperative driver may receive a revoke without a matching
+   * program call.
    */
   programExternalConnectivity(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   revokeExternalConnectivity(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
-  /**
-   * Tells the driver of the cluster's hosts. weft calls this again and again. Throws PLUGIN_UNREACHABLE, and is then called
-   * again later too.
-   */
+  /** Passes the cluster's host list to the driver. Called repeatedly; retried on PLUGIN_UNREACHABLE. */
   discover?(hosts: readonly ClusterHost[]): Promise<void>;
 }
 
-/** The methods of a driver whose networks can meet a physical segment. All are pure. */
+/** Implemented by drivers whose networks can attach to a physical segment. All methods are pure. */
 export interface DriverUnderlay {
-  /** Returns where the network meets the segment, or undefined if it does not. */
+  /** Returns the network's attachment to a physical segment, if any. */
   of(network: DriverNetwork): Underlay | undefined;
-  /** Returns the link of the host that the network is built on, and how it is used. Undefined if there is none. */
+  /** Returns the network's parent interface, if any, and how it is used. */
   parentUse?(network: DriverNetwork): Omit<ParentUser, "network"> | undefined;
   /** Returns the addresses that the host will have on the segment once the network exists. */
   hostAddresses?(network: DriverNetwork): HostAddresses | undefined;
 }
 
-/** The methods of a driver through whose networks weft publishes ports. All are pure. */
+/** Implemented by drivers that let weft handle port publishing. All methods are pure. */
 export interface DriverPorts {
   /** Returns how ports are published through the network. */
   publishing(network: DriverNetwork): Publishing;
-  /** Returns the objects for the ports that are published through an endpoint of the network. */
+  /** Plans the objects for an endpoint's published ports. */
   plan(network: DriverNetwork, publication: Publication): readonly Wanted[];
 }
 
-/** The methods of a driver whose networks are bridges. All are pure. */
+/** Implemented by drivers whose networks are Linux bridges. All methods are pure. */
 export interface DriverBridging {
-  /** Returns the name of the network's bridge. An overlay's bridge also has `nodeMac`, the MAC address of this node. */
+  /** Returns the network's bridge name and, for overlays, this node's MAC address. */
   bridgeOf(network: DriverNetwork): { readonly name: string; readonly nodeMac?: MacAddress | undefined };
   /** Returns the name of an endpoint's port on the bridge. */
   portOf(endpoint: Id): string;
 }
 
-/** The methods of a driver whose networks weft connects over the hosts of a cluster. */
+/** Implemented by drivers whose networks weft connects across cluster hosts. */
 export interface DriverCluster {
   /**
-   * Returns the objects by which this host reaches an endpoint on another one. The host can have them only while it has
-   * an endpoint of the network itself. Pure.
+   * Plans the objects needed to reach an endpoint on another host. They exist only while this host has a
+   * local endpoint on the network. Must be pure.
    */
   planRemoteEndpoint(network: DriverNetwork, remote: RemoteEndpoint): readonly Wanted[];
-  /** Whether the network's sandboxes cannot reach each other. They then do not find each other by name either. */
+  /** Whether the network's sandboxes are isolated from each other, including name resolution. */
   isClosed(network: Pick<DriverNetwork, "options">): boolean;
   /**
-   * Makes this host an entry of the routing mesh into a network that spans hosts. Returns the host's own addresses in the network.
-   * {@link leaveMesh} undoes it, also after an error.
+   * Makes this host a routing mesh entry point for a multi-host network, and returns its addresses on that
+   * network. Undo with {@link leaveMesh}, even if this call fails.
    */
   enterMesh(network: DriverNetwork): Promise<readonly InterfaceAddress[]>;
   leaveMesh(network: DriverNetwork): void;
-  /** Returns the objects that connect the host itself to a network, with the addresses from {@link enterMesh}. Pure. */
+  /** Plans the host's attachment to a network, using the {@link enterMesh} addresses. Must be pure. */
   planMesh(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[];
   /**
-   * Returns a part of the objects that the host must have for all networks of the driver together. weft asks at a start, and when
-   * it is told that the answer is new ({@link Controller.planHost}).
+   * Plans one part of the host-wide state shared by all of the driver's networks. Called at startup and
+   * whenever {@link Controller.planHost} signals a change.
    */
   planHost(part: HostPart): readonly Wanted[];
 }
 
 /**
- * The methods of a driver that keeps tables in a network's gossip. The hosts with an endpoint on the network get the entries. Both
- * methods are pure, so weft keeps and repairs the result as it does for all plans.
+ * Implemented by drivers that share tables over gossip. Entries are replicated to every host with an endpoint
+ * on the network. Both methods are pure, so their results are reconciled like any other plan.
  */
 export interface DriverTables {
-  /** Returns the entries that this host has while an endpoint is in a sandbox. Several endpoints can want the same entry. */
+  /** Returns the entries to publish while an endpoint is joined. Endpoints may share an entry. */
   entriesOf(network: DriverNetwork, endpoint: DriverEndpoint): readonly TableEntry[];
   /**
-   * Returns the objects that this host needs for an entry of another host. weft has checked that `host` is the address of the
-   * entry's node. That node may be hostile, so the driver has to check the entry itself.
+   * Plans the local objects for a remote host's entry. weft has verified that `host` belongs to the node that
+   * published it, but that node may be malicious, so the driver must validate the entry.
    */
   planEntry(network: DriverNetwork, entry: TableEntry, host: IpAddress): readonly Wanted[];
 }
 
 /**
- * What a host needs for all networks of a driver: rules that keep strangers out, WireGuard, ports, and keys. weft changes each part alone, so
- * that a taken port cannot keep the rules or the keys from changing.
+ * The parts of a driver's host-wide state: firewall rules against external hosts, WireGuard, ports and keys.
+ * Each is applied separately, so that a port conflict can't block rule or key updates.
  */
 export const hostParts = ["guard", "wireguard", "ports", "encryption"] as const;
 
-/** One of {@link hostParts}. */
 export type HostPart = (typeof hostParts)[number];

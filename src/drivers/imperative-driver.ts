@@ -13,9 +13,9 @@ import type {
 } from "./contract.ts";
 
 /**
- * The base class of drivers whose methods change the host, such as a plugin in another process. The driver creates a
- * link in the host's namespace and names it in its answer to {@link Driver.join}. weft moves the link into the sandbox
- * and gives it the endpoint's addresses. It moves the link back before it calls {@link Driver.leave}.
+ * Base class for drivers that modify the host directly, such as out-of-process plugins. The driver creates a
+ * link in the host namespace and returns its name from {@link Driver.join}. weft moves the link into the
+ * sandbox, assigns the endpoint's addresses, and moves it back before calling {@link Driver.leave}.
  */
 export abstract class ImperativeDriver implements Driver {
   abstract readonly name: string;
@@ -49,7 +49,7 @@ export abstract class ImperativeDriver implements Driver {
   ): Promise<JoinAnswer>;
   abstract leave(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
 
-  /** Accepts all options: only the driver's own process knows them. */
+  /** Accepts all options, since only the driver's own process can validate them. */
   checkNetwork(
     _network: Omit<DriverNetwork, "pools" | "answer" | "id">,
   ): AddressingNeeds | Promise<AddressingNeeds> {

@@ -1,4 +1,4 @@
-// The network drivers, and the firewall that all networks share. They turn records into kernel objects.
+// Network drivers and their shared firewall. They translate records into kernel objects.
 // Start with contract.ts, then bridge/plan.ts.
 // May import: policy, balancer, ports, ipam, plugins, facts, reconciler, kernel, store, core.
 

@@ -2,9 +2,9 @@ import { leastMtu, WeftError } from "../core/index.ts";
 import type { KernelObject, NetnsRef } from "../kernel/index.ts";
 
 /**
- * Returns the IPv6 settings of a link. A link with IPv6 ignores router advertisements, because any sandbox could send
- * them (CVE-2020-13401). A link without IPv6 gets no IPv6 address at all, not even a link-local one. `mtu` is the
- * link's in bytes, or undefined for the kernel's default.
+ * Returns a link's IPv6 sysctls. With IPv6 enabled, router advertisements are ignored because any sandbox
+ * could send them (CVE-2020-13401). With IPv6 disabled, the link doesn't even get a link-local address. An
+ * undefined `mtu` means the kernel default.
  */
 export function ipv6Sysctls(
   netns: NetnsRef,
@@ -17,17 +17,17 @@ export function ipv6Sysctls(
 }
 
 /**
- * Returns true if `mtu`, in bytes, is too small for IPv6. Linux then removes IPv6 and its settings from the link
- * (addrconf_notify in net/ipv6/addrconf.c). When the MTU grows again, the link gets IPv6 with default settings.
+ * Whether `mtu` is below the IPv6 minimum. Linux then removes IPv6 and its sysctls from the link
+ * (addrconf_notify in net/ipv6/addrconf.c), and re-enables it with default settings once the MTU is raised.
  */
 export function lacksIpv6(mtu: number | undefined): boolean {
   return mtu !== undefined && mtu < leastMtu.ipv6;
 }
 
 /**
- * Returns the IPv6 settings of a link on a physical segment, whose routers send advertisements. The sandbox takes its
- * default route from them. If the kernel can rank such routes (`ranks`), a default route of weft's goes first. The
- * sandbox takes no addresses from advertisements: it has only those that IPAM gave it.
+ * Returns the IPv6 sysctls for a link on a physical segment, where the sandbox learns its default route from
+ * router advertisements. If the kernel supports ra_defrtr_metric (`ranks`), weft's own default route takes
+ * priority. SLAAC is disabled, so addresses come only from IPAM.
  */
 export function advertisedSysctls(netns: NetnsRef, link: string, ranks: boolean): KernelObject[] {
   return [
@@ -38,13 +38,10 @@ export function advertisedSysctls(netns: NetnsRef, link: string, ranks: boolean)
   ];
 }
 
-/** More than 1024, the metric of routes that name none. The route with the lower metric is used. */
+/** Higher than the default metric of 1024, so advertised routes have lower priority. */
 const advertisedMetric = "2048";
 
-/**
- * Returns the setting that turns IPv6 on for a link which the host itself uses. The host decides whether that link
- * accepts router advertisements.
- */
+/** Enables IPv6 on a link that the host also uses, leaving its accept_ra setting alone. */
 export function enabledSysctl(netns: NetnsRef, link: string): KernelObject {
   return ipv6Sysctl(netns, link, "disable_ipv6", "0");
 }
@@ -53,7 +50,7 @@ function ipv6Sysctl(netns: NetnsRef, link: string, name: string, value: string):
   return { kind: "sysctl", netns, key: `net/ipv6/conf/${link}/${name}`, value, link };
 }
 
-/** Throws FEATURE_MISSING if the network has IPv6 and the kernel runs without it. */
+/** Throws FEATURE_MISSING if the network needs IPv6 and the kernel has it disabled. */
 export function refuseWithoutIpv6({ ipv6 }: { readonly ipv6: boolean }, available: boolean): void {
   if (!ipv6 || available) return;
   throw new WeftError(

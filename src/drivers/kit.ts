@@ -3,7 +3,7 @@ import { floodMac, hostNetns } from "../kernel/index.ts";
 import { ImperativeDriver } from "./imperative-driver.ts";
 import { NativeDriver } from "./native-driver.ts";
 
-/** What a driver's module gets from the daemon. It cannot import weft, because a process can load the native parts only once. */
+/** The API passed to driver modules. They can't import weft, as its native code can only load once. */
 export const driverKit = {
   NativeDriver,
   ImperativeDriver,

@@ -11,8 +11,8 @@ import type {
 } from "./contract.ts";
 
 /**
- * The base class of drivers in this process. A native driver never changes the host. Its methods check and answer, its
- * plans are pure functions of the records, and the reconciler carries them out.
+ * Base class for in-process drivers, which never modify the host directly. Their methods only validate and
+ * return results, and their plans are pure functions of the records that the reconciler applies.
  */
 export abstract class NativeDriver implements Driver {
   abstract readonly name: string;

@@ -3,7 +3,7 @@ import type { AddressingNeeds, DriverCapabilities, DriverNetwork } from "./contr
 import { NativeDriver } from "./native-driver.ts";
 import { refuseUnknownOptions } from "./options.ts";
 
-/** The driver of the network `none`. Its sandboxes have only their loopback interface. */
+/** Driver for the `none` network, whose sandboxes have only a loopback interface. */
 export class NullDriver extends NativeDriver {
   readonly name: string = "null";
   readonly capabilities: DriverCapabilities = {
@@ -29,7 +29,7 @@ export class NullDriver extends NativeDriver {
   }
 }
 
-/** The driver of the network `host`. Its sandboxes use the host's own network namespace, with all of its interfaces. */
+/** Driver for the `host` network, whose sandboxes share the host's network namespace. */
 export class HostDriver extends NullDriver {
   override readonly name: string = "host";
   override readonly capabilities: DriverCapabilities = {

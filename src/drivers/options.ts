@@ -1,18 +1,15 @@
 import { type Family, familyOf, type IpAddress, leastMtu, parseAddress, WeftError } from "../core/index.ts";
 import type { DriverOptions } from "./contract.ts";
 
-/** The option that turns {@link probesForConflicts} off. All drivers whose networks meet a physical segment have it. */
+/** Controls address conflict probing. Supported by all drivers that attach to a physical segment. */
 export const conflictProbeOption = "weft.conflict_probe";
 
-/**
- * Returns true if weft checks that nobody else uses an address before a sandbox takes it. This is the default. Throws
- * INVALID_OPTION.
- */
+/** Whether to probe for conflicts before assigning an address (the default). Throws INVALID_OPTION. */
 export function probesForConflicts(options: DriverOptions): boolean {
   return booleanOption(options, conflictProbeOption, true);
 }
 
-/** Throws UNKNOWN_OPTION if `options` has a name that neither the driver (`known`) nor weft itself reads. */
+/** Throws UNKNOWN_OPTION for any option that is neither in `known` nor handled by weft itself. */
 export function refuseUnknownOptions(driver: string, options: DriverOptions, known: readonly string[]): void {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === conflictProbeOption) continue;
@@ -24,7 +21,7 @@ export function refuseUnknownOptions(driver: string, options: DriverOptions, kno
   }
 }
 
-/** Throws INVALID_IPAM_CONFIG if the network has several subnets of one family. */
+/** Throws INVALID_IPAM_CONFIG if the network has more than one subnet per address family. */
 export function refuseMultipleSubnets(
   driver: string,
   { pools }: { readonly pools: readonly { readonly family: Family }[] },
@@ -34,8 +31,8 @@ export function refuseMultipleSubnets(
 }
 
 /**
- * Reads a boolean as Go's strconv.ParseBool does. An empty value means true, as for `-o name=` in Docker. Throws
- * INVALID_OPTION.
+ * Parses a boolean like Go's strconv.ParseBool. An empty value means true, as with Docker's `-o name=`.
+ * Throws INVALID_OPTION.
  */
 export function booleanOption(options: DriverOptions, name: string, fallback: boolean): boolean {
   const text = options[name];
@@ -48,12 +45,10 @@ export function booleanOption(options: DriverOptions, name: string, fallback: bo
   );
 }
 
-/** The largest MTU of a veth in bytes: ETH_MAX_MTU of linux/if_ether.h. */
+/** Maximum veth MTU: ETH_MAX_MTU in linux/if_ether.h. */
 const maxMtu = 65535;
 
-/**
- * Reads an MTU in bytes. Returns undefined if it is 0 or absent: Linux then uses its default. Throws INVALID_OPTION.
- */
+/** Parses an MTU. Returns undefined (the kernel default) if 0 or unset. Throws INVALID_OPTION. */
 export function mtuOption(options: DriverOptions, name: string, ipv6: boolean): number | undefined {
   const text = options[name];
   if (text === undefined || text === "0") return undefined;
@@ -68,7 +63,7 @@ export function mtuOption(options: DriverOptions, name: string, ipv6: boolean): 
   return mtu;
 }
 
-/** Reads an address of one family. Returns undefined if the option is absent or empty. Throws INVALID_OPTION. */
+/** Parses an IP address of `family`. Returns undefined if unset or empty. Throws INVALID_OPTION. */
 export function addressOption(options: DriverOptions, name: string, family: Family): IpAddress | undefined {
   const text = options[name] ?? "";
   if (text === "") return undefined;
@@ -76,7 +71,7 @@ export function addressOption(options: DriverOptions, name: string, family: Fami
     const address = parseAddress(text);
     if (familyOf(address) === family) return address;
   } catch {
-    // The error below says what is wrong.
+    // Fall through to the error below.
   }
   throw new WeftError(
     "INVALID_OPTION",
@@ -86,7 +81,7 @@ export function addressOption(options: DriverOptions, name: string, family: Fami
 
 const nameCharacters = /^[A-Za-z0-9_][A-Za-z0-9_.@+-]*$/;
 
-/** Reads a name for a Linux interface, of at most `most` bytes. A complete name has up to 15. Throws INVALID_OPTION. */
+/** Parses an interface name of up to `most` bytes (Linux allows 15). Throws INVALID_OPTION. */
 export function interfaceNameOption(options: DriverOptions, name: string, most: number): string | undefined {
   const text = options[name];
   if (text === undefined) return undefined;
@@ -94,17 +89,14 @@ export function interfaceNameOption(options: DriverOptions, name: string, most: 
   return text;
 }
 
-/**
- * Reads the prefix of interface names in sandboxes. It has room for two digits after it. Default: `eth`. Throws
- * INVALID_OPTION.
- */
+/** Parses the interface prefix (default `eth`), leaving room for two digits. Throws INVALID_OPTION. */
 export function interfacePrefixOption(options: DriverOptions, name: string): string {
   const prefix = options[name] ?? "eth";
   checkInterfaceName(prefix, name, 13);
   return prefix;
 }
 
-/** Throws INVALID_OPTION if `text` cannot be the name of an interface. `what` names the value in the error message. */
+/** Throws INVALID_OPTION if `text` isn't a valid interface name. `what` labels it in the error. */
 export function checkInterfaceName(text: string, what: string, most = 15): void {
   if (nameCharacters.test(text) && text.length <= most) return;
   throw new WeftError(

@@ -1,17 +1,17 @@
 import { isIP } from "node:net";
 import type { AttachInput, ContainerEndpoint, EndpointConfig } from "../api/index.ts";
 
-/** One connection of an engine's container to a network. */
+/** A network attachment for a container managed by an external engine. */
 export interface Attachment {
-  /** The engine's id of the container. */
+  /** The container's ID in the engine. */
   readonly container: string;
   /** The name of the interface in the container. */
   readonly ifname: string;
-  /** The path of the container's network namespace. Empty if it is gone. */
+  /** Path of the container's network namespace. Empty if it no longer exists. */
   readonly netns: string;
 }
 
-/** What an engine says about a container, whichever network it connects. */
+/** Container settings from the engine that aren't specific to one network. */
 export type ContainerConfig = Omit<AttachInput, "Container" | "Netns" | "Endpoint">;
 
 /** Returns the request that connects a container to a network. */
@@ -24,15 +24,13 @@ export function attachRequest(
   return { ...config, Container: container, Netns: netns, Endpoint };
 }
 
-/** An address of an endpoint with its prefix length, and its gateway. */
+/** An endpoint address in CIDR notation, with its gateway. */
 export interface EndpointAddress {
   readonly version: "4" | "6";
   readonly address: string;
-  /** Absent if there is none. */
   readonly gateway?: string;
 }
 
-/** Returns the addresses of an endpoint. */
 export function addressesOf(endpoint: ContainerEndpoint): readonly EndpointAddress[] {
   const { IPAddress, IPPrefixLen, Gateway } = endpoint;
   const { GlobalIPv6Address, GlobalIPv6PrefixLen, IPv6Gateway } = endpoint;
@@ -48,7 +46,7 @@ export function addressesOf(endpoint: ContainerEndpoint): readonly EndpointAddre
     }));
 }
 
-/** Returns the fields for the addresses that the user has chosen. The addresses may have prefix lengths. */
+/** Converts user-specified IP and MAC addresses to endpoint fields, dropping any prefix lengths. */
 export function chosenAddresses(
   given: readonly string[],
   mac: string | undefined,
@@ -63,7 +61,7 @@ export function chosenAddresses(
   };
 }
 
-/** Returns a port to publish in the format of `weft run --publish`. An empty `hostIp` stands for all addresses. */
+/** Formats a port mapping for `weft run --publish`. An empty `hostIp` means all addresses. */
 export function publishedPort(hostIp: string, hostPort: number, port: number, protocol: string): string {
   const host = isIP(hostIp) === 6 ? `[${hostIp}]:` : hostIp === "" ? "" : `${hostIp}:`;
   return `${host}${hostPort}:${port}/${protocol}`;

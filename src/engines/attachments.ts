@@ -11,7 +11,6 @@ import { isPodmans } from "../containers/index.ts";
 import { isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
 import type { HostNetworks } from "../networks/index.ts";
 
-/** The parts of the daemon that {@link Attachments} uses. */
 export interface AttachmentsInit {
   readonly controller: Pick<Controller, "network">;
   readonly registry: ContainerRegistry;
@@ -20,8 +19,8 @@ export interface AttachmentsInit {
 }
 
 /**
- * Connects the containers of Docker, Podman and other engines to networks. Such a container has a sandbox while it is on a network.
- * `container` is always the engine's id of it.
+ * Attaches containers from Docker, Podman and other engines to weft networks. Each has a sandbox for as long
+ * as it is on at least one network. `container` is always the engine's container ID.
  */
 export class Attachments {
   readonly #init: AttachmentsInit;
@@ -31,12 +30,12 @@ export class Attachments {
     this.#init = init;
   }
 
-  /** Connects a container to a network, and creates its sandbox first if it has none. Throws the errors of both. */
+  /** Connects a container to a network, creating its sandbox if needed. Throws if either step fails. */
   attach({ Container, Endpoint, ...config }: Attach, handover?: HandoverOptions): Promise<Endpoint> {
     const { controller, registry, manager, networks } = this.#init;
     return this.#lock.run(Container, async () => {
       let record = this.#recordOf(Container);
-      // After a reboot, engines use the id again without having removed the container.
+      // After a reboot, engines reattach the same container ID without detaching it first.
       if (record !== undefined && record.config.Netns !== config.Netns) {
         await manager.removeContainer(record.id, { force: true });
         record = undefined;
@@ -65,7 +64,7 @@ export class Attachments {
     });
   }
 
-  /** Removes a container's endpoint, and with its last endpoint its sandbox. Does nothing if there is no such endpoint. */
+  /** Removes the matching endpoint, if any. Removing the last endpoint also removes the sandbox. */
   detach(container: string, isMeant: (endpoint: EndpointRecord) => boolean): Promise<void> {
     const { manager, networks } = this.#init;
     return this.#lock.run(container, async () => {
@@ -81,8 +80,8 @@ export class Attachments {
   }
 
   /**
-   * Gives a container's sandbox what the engine has told later. If another sandbox has the name, this one gets a longer one. Does
-   * nothing if the container has no sandbox.
+   * Applies metadata that the engine provides after the attach. On a name collision, appends the short ID to
+   * the name. Does nothing if the container has no sandbox.
    */
   describe(
     container: string,
@@ -112,7 +111,7 @@ export class Attachments {
     return this.#recordOf(container) !== undefined;
   }
 
-  /** Returns the ports that weft publishes for a container, or undefined if none of its networks can publish ports. */
+  /** Returns a container's published ports, or undefined if none of its networks can publish ports. */
   portsOf(container: string): readonly string[] | undefined {
     const record = this.#recordOf(container);
     const canPublish = ({ networkId }: Endpoint) => this.#init.controller.network(networkId).publishesPorts;
@@ -132,7 +131,7 @@ export class Attachments {
   }
 }
 
-/** A sandbox's ports are fixed at its first network that can publish them. Throws INVALID_PORT. */
+/** Published ports are fixed by the first network that supports them. Throws INVALID_PORT. */
 function refuseLatePorts(published: readonly string[], ports: readonly string[]): void {
   const late = ports.find((port) => !published.includes(port));
   if (late !== undefined)
@@ -142,7 +141,7 @@ function refuseLatePorts(published: readonly string[], ports: readonly string[])
     );
 }
 
-/** A user may remove the sandbox at any time, by `weft rm`. */
+/** Ignores a missing sandbox, which the user can remove at any time with `weft rm`. */
 function unlessRemoved(error: unknown): void {
   if (!isWeftError(error, "CONTAINER_NOT_FOUND") && !isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
 }

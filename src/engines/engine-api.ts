@@ -4,7 +4,7 @@ import { text } from "node:stream/consumers";
 import { z } from "zod";
 import { WeftError } from "../core/index.ts";
 
-/** An event of a Docker Engine, as far as weft reads it. */
+/** The subset of a Docker event that weft reads. */
 export const EngineEvent = z.object({
   Type: z.string(),
   Action: z.string(),
@@ -14,24 +14,23 @@ export type EngineEvent = z.infer<typeof EngineEvent>;
 
 const Refusal = z.object({ message: z.string() });
 
-/** How long an answer may take, in ms. Docker answers no question about a container while it starts the container. */
+/** Generous, because Docker blocks requests about a container while it is starting. */
 const answerWithinMs = 30_000;
 
-/** The HTTP API of a Docker Engine (docs.docker.com/reference/api/engine). All methods throw ENGINE. */
+/** Docker Engine API client (docs.docker.com/reference/api/engine). All methods throw ENGINE. */
 export class EngineApi {
-  /** The path of the Engine's socket. */
   readonly socketPath: string;
   readonly name: "Docker" | "Podman";
   readonly #headers: Readonly<Record<string, string>>;
 
-  /** Refusals name the engine by `name`. Podman serves this API too. */
+  /** `name` identifies the engine in error messages, since Podman serves the same API. */
   constructor(socketPath: string, name: EngineApi["name"] = "Docker", headers = {}) {
     this.name = name;
     this.socketPath = socketPath;
     this.#headers = headers;
   }
 
-  /** Returns the same API, whose requests have further headers. */
+  /** Returns a client for the same engine that sends additional headers. */
   withHeaders(headers: Readonly<Record<string, string>>): EngineApi {
     return new EngineApi(this.socketPath, this.name, headers);
   }
@@ -51,12 +50,12 @@ export class EngineApi {
     return (await this.get("/version", z.object({ Version: z.string() }))).Version;
   }
 
-  /** Returns the text of the answer. `signal` replaces the usual time limit. */
+  /** Returns the response body. `signal` overrides the default timeout. */
   post(path: string, body?: unknown, signal?: AbortSignal): Promise<string> {
     return this.#call("POST", path, body, signal);
   }
 
-  /** Starts a program, and returns the connection that carries its input and its output. Each direction can end by itself. */
+  /** Sends a POST and hijacks the connection as a process's stdio stream. Supports half-close. */
   async hijack(path: string, body: unknown): Promise<Duplex> {
     const upgrading = this.withHeaders({ connection: "Upgrade", upgrade: "tcp" });
     const call = upgrading.#request("POST", path, AbortSignal.timeout(answerWithinMs));
@@ -74,8 +73,8 @@ export class EngineApi {
   }
 
   /**
-   * Resolves when the engine has begun to send the events of containers and networks that have one of the `actions`. The stream
-   * ends with the engine or by `signal`.
+   * Subscribes to container and network events that match `actions`, and resolves once the stream is open.
+   * The stream ends when the engine exits or `signal` aborts.
    */
   async events(actions: readonly string[], signal: AbortSignal): Promise<AsyncIterable<EngineEvent>> {
     const filters = encodeURIComponent(JSON.stringify({ type: ["container", "network"], event: actions }));
@@ -83,7 +82,7 @@ export class EngineApi {
     return eventsIn(await this.#accepted(response, "GET /events"));
   }
 
-  /** Returns an object as a stream, or undefined if it does not exist. `signal` replaces the usual time limit. */
+  /** Streams a GET response, or returns undefined on 404. `signal` overrides the default timeout. */
   async open(
     path: string,
     signal = AbortSignal.timeout(answerWithinMs),
@@ -112,7 +111,7 @@ export class EngineApi {
   #answerTo(call: ClientRequest, body?: string): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
       call.once("upgrade", (response, socket, head) => {
-        socket.on("error", () => {}); // its reader gets the error too
+        socket.on("error", () => {}); // the reader also gets the error
         socket.unshift(head);
         resolve(response);
       });
@@ -145,7 +144,7 @@ async function* eventsIn(response: IncomingMessage): AsyncIterable<EngineEvent> 
       for (const line of lines) if (line !== "") yield EngineEvent.parse(JSON.parse(line));
     }
   } catch (error) {
-    if (error !== response.errored) throw error; // otherwise the engine has ended, and so has the stream
+    if (error !== response.errored) throw error; // a stream error just means that the engine exited
   }
 }
 
@@ -153,6 +152,6 @@ function parsed(answer: string): unknown {
   try {
     return JSON.parse(answer);
   } catch {
-    return undefined; // the caller shows the text as it is
+    return undefined; // the caller shows the raw text
   }
 }

@@ -1,4 +1,4 @@
-// What an engine does with registries. It has its own mirrors and certificates, so a node with an engine needs no skopeo.
+// Registry access through an engine, using its mirrors and certificates. These nodes don't need skopeo.
 
 import { z } from "zod";
 import type { AuthConfig } from "../api/index.ts";
@@ -6,7 +6,7 @@ import { isWeftError, WeftError } from "../core/index.ts";
 import { findLogin, hub, parseImageName } from "../images/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
-/** Lets an engine pull an image. Without `login`, it gets that of the daemon's user. Throws ENGINE. */
+/** Pulls an image via the engine. `login` defaults to the daemon user's credentials. Throws ENGINE. */
 export async function pullImage(
   api: EngineApi,
   image: string,
@@ -26,7 +26,7 @@ export async function pullImage(
     .catch((error: unknown) => {
       throw isWeftError(error) && "reason" in error.details ? failure(String(error.details.reason)) : error;
     });
-  // An error that comes after the first bytes is the last line of the answer.
+  // Once the response has started streaming, errors are reported in its last line.
   const { error } = z
     .object({ error: z.string().optional() })
     .parse(JSON.parse(progress.trim().split("\n").at(-1) || "{}"));
@@ -37,7 +37,7 @@ const Distribution = z.object({
   Descriptor: z.object({ digest: z.string().regex(/^sha256:[0-9a-f]{64}$/) }),
 });
 
-/** Lets Docker ask a registry for an image's digest. Podman lacks this route. Throws ENGINE. */
+/** Resolves an image's registry digest via Docker. Not supported by Podman. Throws ENGINE. */
 export async function digestByDocker(
   api: EngineApi,
   image: string,
@@ -54,7 +54,7 @@ function withLogin(api: EngineApi, image: string, given: AuthConfig | undefined)
   if (login === undefined) return api;
   const serveraddress = login.Registry === hub ? "https://index.docker.io/v1/" : login.Registry;
   const json = JSON.stringify({ username: login.Username, password: login.Password, serveraddress });
-  // Go's decoder wants the alphabet for URLs, and also the padding that Node's base64url leaves out.
+  // Go expects URL-safe base64 with padding, which Node's base64url omits.
   const text = Buffer.from(json).toString("base64").replaceAll("+", "-").replaceAll("/", "_");
   return api.withHeaders({ "x-registry-auth": text });
 }

@@ -5,7 +5,7 @@ import { arrayOf, recordOf, type Store, Table } from "../store/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 import { pullImage } from "./engine-images.ts";
 
-/** The images that weft pulled, by `ENGINE/ID`, with the canonical names that it pulled them by. */
+/** Images that weft pulled, keyed by `ENGINE/ID`, with the canonical names used to pull them. */
 const pulledTable = new Table("pulled-image", recordOf({ id: z.string(), names: arrayOf(z.string()) }));
 
 /** Podman omits the algorithm in some responses, but needs it to look up a missing image. */
@@ -19,8 +19,9 @@ const ImageList = z.array(z.object({ Id: ImageId, ParentId: ImageId }));
 const ContainerList = z.array(z.object({ ImageID: ImageId }));
 
 /**
- * Tracks the images that weft pulled into Docker or Podman for tasks. An engine does not record who pulled an image, so weft owns only
- * those that its own pull added, and only while nobody else has tagged them. All methods throw ENGINE and the store's errors.
+ * Tracks the images that weft pulled into Docker or Podman for tasks. An engine does not record who pulled an
+ * image, so weft owns only those that its own pull added, and only while nobody else has tagged them. All
+ * methods throw ENGINE and the store's errors.
  */
 export class EngineTaskImages {
   readonly #api: EngineApi;
@@ -31,7 +32,7 @@ export class EngineTaskImages {
     this.#store = store;
   }
 
-  /** Pulls an image unless the engine has it. */
+  /** Pulls an image if the engine doesn't already have it. */
   async pull(name: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void> {
     if ((await this.#inspect(name)) !== undefined) return;
     const existing = await this.#api.get("/images/json?all=1", ImageList);
@@ -48,7 +49,10 @@ export class EngineTaskImages {
     });
   }
 
-  /** Returns weft's images that no container or child image uses. Forgets those that the user has removed or tagged. */
+  /**
+   * Returns weft's images that no container or child image uses. Stops tracking any that the user removed or
+   * retagged.
+   */
   async unused(): Promise<readonly UnusedImage[]> {
     const pulled = pulledTable.list(this.#store, this.#keyOf(""));
     if (pulled.length === 0) return [];
@@ -71,7 +75,10 @@ export class EngineTaskImages {
     return unused;
   }
 
-  /** Never uses force, which would also remove containers. Without it, an image in several repositories must be removed name by name. */
+  /**
+   * Never uses force, which would also remove containers. Without it, an image in several repositories must
+   * be removed name by name.
+   */
   async #remove(id: string, names: readonly string[]): Promise<void> {
     for (const reference of [...names, id])
       if ((await this.#inspect(reference))?.Id === id)

@@ -29,18 +29,17 @@ import {
 } from "./podman-files.ts";
 import { isTested } from "./tested-versions.ts";
 
-/** The parts of the daemon that {@link HostEngines} uses. */
 export interface HostEnginesInit extends DockerEngineInit {
   readonly registry: ContainerRegistry;
-  /** The folders in the daemon's configuration. They come before Podman's usual ones. */
+  /** Directories from the daemon configuration, which override Podman's defaults. */
   readonly engineFolders: EngineFolders;
-  /** Returns the names of the volumes that keep files of this node's tasks. */
+  /** Returns the names of the volumes used by this node's tasks. */
   readonly volumesOfTasks: () => readonly string[];
-  /** The root folder of the host's files. Default: `/`. */
+  /** Root of the host filesystem. Defaults to `/`. */
   readonly root?: string;
 }
 
-/** An engine that the user has added. */
+/** An engine registered with `weft engine add`. */
 const EngineRecord = z.discriminatedUnion("name", [
   recordOf({ name: z.literal("docker"), socket: z.string() }),
   recordOf({ name: z.literal("podman"), socket: z.string(), backend: z.enum(["cni", "netavark"]) }),
@@ -51,12 +50,12 @@ const engineTable = new Table("engine", EngineRecord);
 
 const dockerSocket = "/var/run/docker.sock";
 
-/** The container engines of this host that use weft's networks. There can be one Docker Engine and one Podman. */
+/** Manages the container engines registered on this host: at most one Docker and one Podman. */
 export class HostEngines implements EngineOperations {
   readonly #init: HostEnginesInit;
   readonly #root: string;
   readonly #lock = new KeyedLock();
-  /** The containers of Podman of which the log has said that their labels cannot be read. */
+  /** Podman containers whose label lookup failure has already been logged. */
   readonly #undescribed = new Set<string>();
   #docker: DockerEngine | undefined;
 
@@ -65,22 +64,22 @@ export class HostEngines implements EngineOperations {
     this.#root = init.root ?? "/";
   }
 
-  /** The Docker Engine, if the user has added one. */
+  /** The Docker Engine, if one is registered. */
   get docker(): Pick<DockerEngine, "api" | "sync"> | undefined {
     return this.#docker;
   }
 
-  /** Whether the user has added an engine. It then runs the tasks with images. */
+  /** Whether an engine is registered, in which case it runs image-based tasks. */
   get hasEngine(): boolean {
     return this.#records().length > 0;
   }
 
-  /** The path at which Docker answers, if the host has one. */
+  /** Path of the Docker API socket, which may not exist. */
   get dockerSocket(): string {
     return this.#record("docker")?.socket ?? dockerSocket;
   }
 
-  /** The path at which Podman's API answers, if it is turned on. */
+  /** Path of the Podman API socket, which exists only if the API is enabled. */
   get podmanSocket(): string {
     return this.#record("podman")?.socket ?? podmanSocket;
   }
@@ -89,7 +88,7 @@ export class HostEngines implements EngineOperations {
     return Promise.all(this.#records().map((record) => this.#examine(record)));
   }
 
-  /** Goes on with the engines that were added before. Failures are logged: weft's own containers need no engine. */
+  /** Reconnects registered engines. Failures are only logged, as weft's own containers don't need one. */
   async restore(): Promise<void> {
     for (const record of this.#records())
       await this.#start(record).catch((error: unknown) =>
@@ -100,7 +99,7 @@ export class HostEngines implements EngineOperations {
       );
   }
 
-  /** Throws ENGINE if the engine is not there, SOCKET_IN_USE and FILE_EXISTS; then nothing is added. */
+  /** Throws ENGINE (engine unavailable), SOCKET_IN_USE or FILE_EXISTS without adding the engine. */
   addEngine({ Name, Socket }: EngineAdd): Promise<EngineChanges> {
     return this.#lock.run(Name, async () => {
       const before = this.#runnerOfTasks;
@@ -117,12 +116,12 @@ export class HostEngines implements EngineOperations {
     });
   }
 
-  /** The program that runs this node's tasks with images. */
+  /** The runtime for this node's image-based tasks. */
   get #runnerOfTasks(): string {
     return this.#record("docker")?.name ?? this.#record("podman")?.name ?? "weft";
   }
 
-  /** Each program has its own volumes, so a task that another one runs finds none of its files. */
+  /** Volumes belong to a runtime, so warn that tasks won't see their data if the runtime changes. */
   #volumeWarnings(before: string): readonly string[] {
     const now = this.#runnerOfTasks;
     return (now === before ? [] : this.#init.volumesOfTasks()).map(
@@ -165,7 +164,7 @@ export class HostEngines implements EngineOperations {
     return { Changes, Warnings };
   }
 
-  /** Throws ENGINE_NOT_FOUND, and ENGINE while containers of the engine use weft's networks. */
+  /** Throws ENGINE_NOT_FOUND, or ENGINE if the engine's containers are still using weft networks. */
   removeEngine(name: string): Promise<EngineChanges> {
     return this.#lock.run(name, async () => {
       const record = this.#records().find((one) => one.name === name);
@@ -204,11 +203,11 @@ export class HostEngines implements EngineOperations {
   async createAttachment(request: Attach): Promise<ContainerEndpoint> {
     const { attachments, registry } = this.#init;
     const endpoint = (await attachments.attach(request)).record();
-    void this.#describePodmans(request); // Podman answers only after the start, and the start waits for this answer
+    void this.#describePodmans(request); // awaiting would deadlock: Podman's API blocks until this attach returns
     return endpointView(endpoint, registry.find(endpoint.join?.sandbox ?? request.Name));
   }
 
-  /** Never rejects. */
+  /** Copies a container's metadata from Podman's API to its sandbox. Never rejects. */
   async #describePodmans(request: Pick<Attach, "Container" | "Netns" | "Dns" | "Name">): Promise<void> {
     const { attachments, log } = this.#init;
     try {
@@ -221,7 +220,7 @@ export class HostEngines implements EngineOperations {
     }
   }
 
-  /** Asks Podman again about the containers whose labels are unknown, because policies keep them closed. Never rejects. */
+  /** Retries Podman label lookups, as policies block a container until they succeed. Never rejects. */
   async askForLabels(): Promise<void> {
     const awaiting = [...this.#init.registry.all()].filter(({ awaitsLabels }) => awaitsLabels);
     if (awaiting.length === 0) this.#undescribed.clear();
@@ -254,7 +253,7 @@ export class HostEngines implements EngineOperations {
       : engineFolders;
   }
 
-  /** Asks an engine for its version, and finds out what is wrong with it. Never rejects. */
+  /** Returns an engine's version and any problems with its setup. Never rejects. */
   async #examine(record: EngineRecord): Promise<Engine> {
     const { name, socket } = record;
     const Problems: string[] = [];

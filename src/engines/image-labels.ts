@@ -2,7 +2,7 @@ import { z } from "zod";
 import { serviceLabel, taskLabel } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
-/** The part of an engine's description of a container or an image that has the labels. A container's also names its image. */
+/** The `Config` section of a container or image inspect response. Containers also have `Image`. */
 export const LabelledConfig = z.object({
   Labels: z.record(z.string(), z.string()).nullish(),
   Image: z.string().optional(),
@@ -11,15 +11,19 @@ export const LabelledConfig = z.object({
 const InspectedImage = z.object({ Config: LabelledConfig.nullish() });
 
 /**
- * An image may have the same labels as the container's creator has given: Compose writes its names into the images that it builds.
- * But no image knows the value of the first label in a row, and the creator always sets the others with it.
+ * Groups of labels that a container's creator always sets together. They can match the image's labels,
+ * because Compose also writes its names into the images it builds. An image can't predict the value of a
+ * group's first label, though, so that label vouches for the rest.
  */
 const setTogether = [
   ["com.docker.compose.config-hash", "com.docker.compose.project", "com.docker.compose.service"],
   [taskLabel, serviceLabel],
 ] as const;
 
-/** Returns the keys of those of a container's labels that its image may have chosen. Engines do not tell them apart. Throws ENGINE. */
+/**
+ * Returns the label keys that a container may have inherited from its image. Engines don't distinguish these
+ * from labels set on the container. Throws ENGINE.
+ */
 export async function imageLabelsOf(
   api: Pick<EngineApi, "find">,
   image: string,
@@ -27,7 +31,7 @@ export async function imageLabelsOf(
 ): Promise<readonly string[]> {
   if (image === "" || Object.keys(labels).length === 0) return [];
   const inspected = await api.find(`/images/${image}/json`, InspectedImage);
-  if (inspected === undefined) return Object.keys(labels); // it was removed by force
+  if (inspected === undefined) return Object.keys(labels); // image was force-removed
   const isGiven = (key: string) =>
     labels[key] !== undefined && labels[key] !== inspected.Config?.Labels?.[key];
   const proven: readonly string[] = setTogether.filter(([first]) => isGiven(first)).flat();

@@ -1,4 +1,4 @@
-// Adapters for container engines: Docker's plugin, and the CNI and netavark plugins for Podman and others.
+// Container engine adapters: the Docker plugin, and the CNI and netavark plugins for Podman and others.
 // Start with attachments.ts, where the containers of all engines join a network.
 // May import: networks, containers, images, api, runtime, cnm, ports, ipam, store, core.
 

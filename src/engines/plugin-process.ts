@@ -1,14 +1,14 @@
 import type { Readable } from "node:stream";
 import type { WeftClient } from "../api/client/index.ts";
 
-/** The process that an engine has started for one call of weft's CNI or netavark plugin. */
+/** The process context for one invocation of weft's CNI or netavark plugin. */
 export interface PluginProcess {
   readonly environment: {
     readonly env: Readonly<Record<string, string | undefined>>;
     readonly stdin: Readable;
   };
-  /** Reading it throws if the environment names a daemon that weft cannot connect to. */
+  /** Throws on access if the daemon address in the environment is unusable. */
   readonly client: WeftClient;
-  /** Writes to standard output, where the engine reads the answer. */
+  /** Writes to stdout, where the engine reads the response. */
   print(text: string): Promise<void>;
 }

@@ -8,7 +8,7 @@ import { EngineApi } from "./engine-api.ts";
 import { imageLabelsOf, LabelledConfig } from "./image-labels.ts";
 import { podmanVersion } from "./podman-version.ts";
 
-/** Where `podman system service` listens for root (podman-system-service(1)). */
+/** Default socket of a rootful `podman system service` (podman-system-service(1)). */
 export const podmanSocket = "/run/podman/podman.sock";
 
 const Inspected = z.object({
@@ -18,10 +18,10 @@ const Inspected = z.object({
   HostConfig: z.object({ Dns: z.array(z.string()).nullish(), ExtraHosts: z.array(z.string()).nullish() }),
 });
 
-/** Returns the version of the host's Podman. `root` is the root folder of the host's files. Throws ENGINE. */
+/** Returns the installed Podman version. `root` is the host filesystem root. Throws ENGINE. */
 export async function findPodmanVersion(socket: string, root: string): Promise<string> {
-  // A service that was started by hand leaves its socket behind.
-  const told = existsSync(socket) ? await new EngineApi(socket, "Podman").version().catch(() => "") : ""; // the program is asked instead
+  // A manually started service leaves a stale socket behind.
+  const told = existsSync(socket) ? await new EngineApi(socket, "Podman").version().catch(() => "") : ""; // fall back to the binary
   if (told !== "") return told;
   const program = findProgram("podman");
   if (program === undefined)
@@ -35,8 +35,9 @@ export async function findPodmanVersion(socket: string, root: string): Promise<s
 }
 
 /**
- * Returns a container's labels, name servers and extra hosts. Podman tells them to no plugin, and its API answers only after the container
- * has started. Undefined if Podman has no API, or if the container has ended. Throws ENGINE.
+ * Fetches a container's labels, DNS servers and extra hosts. Podman doesn't pass them to plugins, and its API
+ * responds only after the container has started. Returns undefined if the API is disabled or the container is
+ * gone. Throws ENGINE.
  */
 export async function describePodmanContainer(
   socket: string,

@@ -13,15 +13,14 @@ import { dirname, join } from "node:path";
 import type { EngineChanges } from "../api/index.ts";
 import type { EngineFolders } from "../cnm/index.ts";
 
-/** How Podman calls weft. Podman 4 does it by CNI, because its netavark may be too old for plugins. Podman 5 has no CNI. */
+/** Podman 4 uses CNI because its netavark may predate plugin support. Podman 5 dropped CNI. */
 export type PodmanBackend = "cni" | "netavark";
 
-/** Returns the backend for a version of Podman. */
 export function backendOf(version: string): PodmanBackend {
   return Number.parseInt(version, 10) < 5 ? "cni" : "netavark";
 }
 
-/** Podman's default folders, from containers.conf(5), and the name of weft's plugin there. `script` is in scripts/package. */
+/** Podman's default network and plugin paths (containers.conf(5)). `script` is in scripts/package. */
 const places = {
   cni: { networks: "etc/cni/net.d", plugin: "lib/cni/weft-cni", script: "weft-cni" },
   netavark: { networks: "etc/containers/networks", plugin: "lib/netavark/weft", script: "weft-netavark" },
@@ -36,20 +35,20 @@ const settings = (
 enable_port_reservation = false
 ${backend === "cni" ? '[network]\nnetwork_backend = "cni"\n' : ""}`;
 
-/** Returns the folder in which Podman looks for weft's networks. `root` is the root folder of the host's files, here and below. */
+/** Returns Podman's network config directory. In this file, `root` is the host filesystem root. */
 export function podmanFolders(backend: PodmanBackend, root: string): EngineFolders {
   return { [backend]: join(root, places[backend].networks) };
 }
 
-/** Writes Podman's settings and links weft's plugin, unless that is done. Throws the errors of the file system. */
+/** Writes Podman's config and symlinks weft's plugin. Idempotent. Throws filesystem errors. */
 export function writePodmanFiles(backend: PodmanBackend, root: string): EngineChanges {
   const changes: EngineChanges = { Changes: [], Warnings: [] };
   const { plugin, script } = places[backend];
   const link = join(root, "usr/local", plugin);
-  // weft's Debian package has the plugin in /usr.
+  // weft's Debian package installs the plugin under /usr.
   if (!existsSync(join(root, "usr", plugin)) && !existsSync(link)) {
     mkdirSync(dirname(link), { recursive: true });
-    rmSync(link, { force: true }); // it may lead to an installation that is gone
+    rmSync(link, { force: true }); // it may be a dangling symlink
     symlinkSync(scriptPath(script), link);
     changes.Changes.push(`linked ${link} to ${scriptPath(script)}`);
   }
@@ -67,7 +66,7 @@ export function writePodmanFiles(backend: PodmanBackend, root: string): EngineCh
   return changes;
 }
 
-/** Removes what {@link writePodmanFiles} has written, and says what that was. */
+/** Undoes {@link writePodmanFiles} and returns a message for each removed file. */
 export function removePodmanFiles(root: string): readonly string[] {
   const links = Object.values(places)
     .map(({ plugin, script }) => ({ link: join(root, "usr/local", plugin), script }))
@@ -80,7 +79,7 @@ export function removePodmanFiles(root: string): readonly string[] {
   return files.map((file) => `removed ${file}`);
 }
 
-/** Whether Podman still has weft's settings and plugin. */
+/** Whether weft's Podman config and plugin are still installed. */
 export function hasPodmanFiles(backend: PodmanBackend, root: string): boolean {
   const hasPlugin = ["usr", "usr/local"].some((prefix) =>
     existsSync(join(root, prefix, places[backend].plugin)),
@@ -100,7 +99,7 @@ function targetOf(link: string): string | undefined {
   try {
     return readlinkSync(link);
   } catch {
-    return undefined; // there is no file, or the user has put a program there
+    return undefined; // missing, or not a symlink
   }
 }
 

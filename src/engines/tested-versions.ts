@@ -1,17 +1,17 @@
 import { checkOf, type Engine, type EngineName, type Finding } from "../api/index.ts";
 
-/** The major versions with which weft's tests run. A test fails if it meets a version that is missing here. */
+/** Engine major versions covered by the test suite. Running it on an unlisted version fails a test. */
 const testedVersions: Readonly<Record<EngineName, readonly number[]>> = {
   docker: [20, 26, 28],
   podman: [4, 5],
 };
 
-/** Whether weft's tests run with the major version of `version`, which looks like `28.5.2`. */
+/** Whether the test suite covers the major version of `version`, such as `28.5.2`. */
 export function isTested(engine: EngineName, version: string): boolean {
   return testedVersions[engine].includes(Number.parseInt(version, 10));
 }
 
-/** Returns what `weft doctor` says about an engine. */
+/** Returns the `weft doctor` findings for an engine. */
 export function engineFindings({ Name, Version, Tested, Problems }: Engine): readonly Finding[] {
   const check = checkOf("engine", Name);
   const problems = Problems.map(

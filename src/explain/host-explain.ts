@@ -30,7 +30,6 @@ import { answerTraces } from "./trace/node/answers.ts";
 import type { TraceParts } from "./trace/node/trace-parts.ts";
 import { traceConnection } from "./trace/trace.ts";
 
-/** The parts of a daemon that {@link HostExplain} uses. */
 export interface HostExplainInit extends TraceParts {
   readonly registry: ContainerRegistry;
   readonly host: Pick<HostOperations, "doctor" | "containers">;
@@ -48,14 +47,14 @@ const containersQuestion = question({
   item: ContainerSummary,
 });
 
-/** How long a node may take for a list, and for its checks, in ms. */
+/** Per-node timeouts for list and doctor RPCs. */
 const withinMs = { list: 10_000, doctor: 30_000 } as const;
 
-/** Says how the network is, and why something does not work. It also answers such questions of the managers. */
+/** Implements the diagnostics API for this host, and serves the matching RPCs to managers. */
 export class HostExplain implements ExplainOperations {
   readonly #init: HostExplainInit;
 
-  /** This host answers until `signal` fires. */
+  /** Serves RPCs until `signal` aborts. */
   constructor(init: HostExplainInit, signal: AbortSignal) {
     const { node, host, prober } = init;
     this.#init = init;
@@ -97,7 +96,7 @@ export class HostExplain implements ExplainOperations {
   async clusterDoctor(): Promise<readonly NodeList<Finding>[]> {
     const { node, prober } = this.#init;
     const lists = await this.#askAll(doctorQuestion, null, withinMs.doctor);
-    // The other nodes report their losses while they are checked, which may be after this node's own check.
+    // Re-read packet loss findings, since other nodes may have reported theirs after the local check ran.
     const own = node.questions.hostnameOf(node.questions.own);
     const losses = lossFindings(node.records, prober.losses());
     return lists.map((list) =>
@@ -119,7 +118,7 @@ export class HostExplain implements ExplainOperations {
     filters: Filters,
     { all }: { readonly all: boolean },
   ): Promise<readonly NodeList<ContainerSummary>[]> {
-    this.#init.host.containers(filters, { all }); // refuses a wrong filter once, and not for each node
+    this.#init.host.containers(filters, { all }); // reject an invalid filter once, not per node
     return this.#askAll(containersQuestion, { filters, all }, withinMs.list);
   }
 
@@ -129,7 +128,7 @@ export class HostExplain implements ExplainOperations {
     silenceMs: number,
   ): Promise<readonly NodeList<Item>[]> {
     const { node } = this.#init;
-    if (node.member !== undefined) await node.manager.catchUp(); // says so on a worker, and without a quorum
+    if (node.member !== undefined) await node.manager.catchUp(); // throws on a worker or without quorum
     const answers = await node.questions.collect(asked, body, { nodes: "all", silenceMs });
     return answers.map(({ hostname, items, failure }) => ({
       Node: hostname,

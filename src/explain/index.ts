@@ -1,4 +1,4 @@
-// What tells a user why something does not work: the trace, the probes between nodes, `weft doctor`, events and metrics.
+// Diagnostics: packet tracing, node-to-node probes, `weft doctor`, events and metrics.
 // Start with host-explain.ts, then trace/trace.ts.
 // May import: services, engines, containers, cluster, api, runtime, cnm, drivers, policy, balancer, ports, dns, facts, kernel, store, core.
 

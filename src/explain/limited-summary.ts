@@ -1,21 +1,21 @@
 import type { ContainerSummary } from "../api/index.ts";
 
-/** In characters. */
+/** Size limits, in characters. */
 const most = { command: 4000, labels: 16_000 } as const;
 
-/** The label that counts the labels which a list of the whole cluster leaves out. */
+/** Label that records how many labels were omitted from a cluster-wide listing. */
 const omittedLabel = "weft.omitted-labels";
 
 /**
- * Cuts a huge command, and leaves out the labels that find no room. An image chooses both, and a manager refuses a node's whole answer if one item
- * is too large.
+ * Truncates the command and drops labels that exceed the size limit. Both can come from the image, and one
+ * oversized item makes the manager reject the node's entire response.
  */
 export function limitedSummary(summary: ContainerSummary): ContainerSummary {
   const { Command, Labels } = summary;
   const labels = Object.entries(Labels);
   const kept: typeof labels = [];
   let room: number = most.labels;
-  // The user's labels follow the image's.
+  // Iterate in reverse to favor user labels, which come after the image's.
   for (const label of labels.toReversed()) {
     const size = JSON.stringify(label).length;
     if (size > room) continue;

@@ -12,7 +12,7 @@ import {
   xfrm,
 } from "../kernel/netlink/index.ts";
 
-/** Names of the kernel features that weft uses, as `weft doctor` shows them. */
+/** The kernel features that weft uses, as named in `weft doctor`. */
 export const featureNames = [
   "bridge",
   "veth",
@@ -29,45 +29,36 @@ export const featureNames = [
   "WireGuard",
 ] as const;
 
-/** The name of a {@link Feature}. */
 export type FeatureName = (typeof featureNames)[number];
 
-/** A feature that a kernel may have or lack. */
+/** An optional kernel feature. */
 export interface Feature {
   readonly name: FeatureName;
   readonly available: boolean;
-  /** The kernel module that contains the feature. */
+  /** The kernel module that provides the feature. */
   readonly module: string;
-  /** What weft cannot do without the feature. */
+  /** The weft functionality that depends on the feature. */
   readonly neededFor: string;
 }
 
-/**
- * Tries out a feature in the calling thread's namespace. Returns false or throws KernelError if the kernel does not
- * have it.
- */
+/** Tests a feature in the current namespace. Returns false or throws KernelError if unsupported. */
 type Attempt = () => boolean;
 
 interface Probe extends Pick<Feature, "module" | "neededFor"> {
   readonly attempt: Attempt;
 }
 
-/**
- * Indexes of the links on which the macvlan, ipvlan and VLAN are tried. There are two, because a link with a macvlan
- * cannot have an ipvlan too.
- */
+/** Parent ifindexes for the probes. Two are needed, as macvlan and ipvlan can't share a parent. */
 const lowerIndex = 1000;
 const secondLowerIndex = 1001;
 
 /**
- * Finds out which of these features the kernel has, by creating an object of each in a temporary namespace of the
- * calling thread. The kernel loads modules for this where it can. Throws KernelError when the namespace cannot be
- * created.
+ * Detects kernel features by creating an object of each type in a temporary namespace, which also autoloads
+ * modules where possible. Throws KernelError if the namespace can't be created.
  */
 export function probeFeatures(names: readonly FeatureName[]): readonly Feature[] {
   return inNewNetns(() => {
-    // If this fails, so do the probes that need these links. That does not matter, because weft cannot work without
-    // veth.
+    // If this fails, so will the probes that need a parent link, but weft can't work without veth anyway.
     const pair = { kind: "veth", peer: { name: "lower2", index: secondLowerIndex } } as const;
     succeeds(link(pair, undefined, { name: "lower1", index: lowerIndex }));
     return names.map((name) => {
@@ -120,10 +111,7 @@ function natChain(): boolean {
   return withSocket(NETLINK_NETFILTER, (socket) => nftables.commit(socket, nftables.createTable(definition)));
 }
 
-/**
- * Creates a chain that sees frames on bridges. Some kernels have nftables without this family
- * (CONFIG_NF_TABLES_BRIDGE).
- */
+/** Creates a bridge-family chain. Some kernels have nftables but not CONFIG_NF_TABLES_BRIDGE. */
 function bridgeChain(): boolean {
   const hook = { type: "filter", hook: "forward", priority: 0, policy: "accept" } as const;
   const definition = {
@@ -135,7 +123,7 @@ function bridgeChain(): boolean {
   return withSocket(NETLINK_NETFILTER, (socket) => nftables.commit(socket, nftables.createTable(definition)));
 }
 
-/** Creates the state of an encrypted connection, as overlay networks need it. */
+/** Creates an ESP state like those used by encrypted overlay networks. */
 function espState(): boolean {
   const [source, destination] = [parseAddress("192.0.2.1"), parseAddress("192.0.2.2")];
   const state = { source, destination, spi: 0x100, reqid: 1, key: new Uint8Array(36) };

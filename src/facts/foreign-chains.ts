@@ -9,26 +9,27 @@ import { type NetlinkSocket, nftables } from "../kernel/netlink/index.ts";
 
 const { listAllChains, listRules, listTables } = nftables;
 
-/** A base chain of another program that filters the packets which this host forwards. */
+/** A non-weft base chain that filters forwarded packets. */
 export interface ForeignChain {
   readonly family: ForwardFamily;
   readonly table: string;
   readonly chain: string;
   /**
-   * The chain in which weft's accept rule has to stand: this one, or one that it calls. Absent if the firewall has no
-   * catch-all here, that is, if it accepts the packets for which it has no specific rule.
+   * Where to insert weft's accept rule: this chain or one that it jumps to. Unset if the chain has no
+   * catch-all, meaning that it accepts unmatched packets.
    */
   readonly acceptIn?: string;
   /**
-   * The bridges of Docker 27 or older, if the chain has no catch-all. These versions close a container's other ports only by the
-   * chain's policy, and set it only if they have to turn forwarding on themselves. Absent if there are none.
+   * Bridges of Docker 27 and earlier that are unprotected because the chain has no catch-all. Those versions
+   * rely on the chain policy to block unpublished ports, but set it only if they enable forwarding
+   * themselves. Omitted if empty.
    */
   readonly openDockerBridges?: readonly string[];
 }
 
 /**
- * Returns the base chains of type filter on the forward hook, in tables that are not weft's and that see forwarded
- * packets. Dormant tables are left out, because they filter nothing. Throws KernelError.
+ * Returns other software's filter chains on the forward hook, skipping dormant tables and families that don't
+ * see forwarded packets. Throws KernelError.
  */
 export function foreignForwardChains(socket: NetlinkSocket): readonly ForeignChain[] {
   const tables = listTables(socket).filter(
@@ -51,7 +52,7 @@ export function foreignForwardChains(socket: NetlinkSocket): readonly ForeignCha
   });
 }
 
-/** Returns the bridge of a rule `-o BRIDGE -j DOCKER`. Docker 28 has these rules in another chain. */
+/** Extracts the bridge from a `-o BRIDGE -j DOCKER` rule. Docker 28 moved these to another chain. */
 function dockerBridgeOf({ expressions }: nftables.Rule): readonly string[] {
   const [load, compare] = expressions;
   const last = expressions.at(-1);

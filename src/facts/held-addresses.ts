@@ -11,9 +11,9 @@ import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 const { getLink, IFF_RUNNING, listAddresses } = rtnetlink;
 
 /**
- * Returns the given addresses that are in use on the link `name`. The host's own addresses are read from the
- * link, because the host does not hear its own probes. For all others it sends probes, unless nobody could answer.
- * `socket` must be in the prober's namespace. Rejects with ABORTED and KernelError.
+ * Returns which of the given addresses are in use on link `name`. The host doesn't receive its own probes, so
+ * its addresses are read from the link. The rest are probed, unless the link is down. `socket` must be in the
+ * prober's namespace. Rejects with ABORTED or KernelError.
  */
 export async function heldAddresses(
   socket: NetlinkSocket,
@@ -44,8 +44,8 @@ export async function heldAddresses(
 }
 
 /**
- * Guards addresses that {@link heldAddresses} found free: notes who claims them. Does nothing on a link that is down or
- * has no MAC address. Throws KernelError.
+ * Watches for other machines claiming addresses that {@link heldAddresses} found free. Does nothing if the
+ * link is down or has no MAC address. Throws KernelError.
  */
 export function guardAddresses(
   socket: NetlinkSocket,

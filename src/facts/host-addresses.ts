@@ -4,17 +4,16 @@ import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
 const { listAddresses, listLinks, listRules } = rtnetlink;
 
-/** An address of the host. */
 export interface HostAddress {
   readonly address: IpAddress;
   /**
-   * The routing table that a rule of policy routing chooses for packets from this address (`ip rule from ADDRESS`), if
-   * no rule chooses it for packets of sandboxes.
+   * The table that policy routing selects for this source address (`ip rule from ADDRESS`). Set only if
+   * container traffic isn't routed through the same table.
    */
   readonly table?: number;
 }
 
-/** The routing tables that every host has: local, main and default. */
+/** The built-in routing tables: local, main and default. */
 const usualTables: readonly (number | undefined)[] = [255, 254, 253];
 
 /** Returns the addresses of all links in the socket's namespace. Throws KernelError. */
@@ -28,7 +27,7 @@ export function readHostAddresses(socket: NetlinkSocket): readonly HostAddress[]
   );
   const own = new Set(listLinks(socket).flatMap((link) => (isOwnLink(link) ? [link.index] : [])));
   const gateways = addresses.filter(({ link }) => own.has(link));
-  // A rule for marked packets can choose a table for packets of sandboxes, and so can a rule for their subnet.
+  // Container traffic can be matched by an fwmark rule or by a rule for the container subnet.
   const forSandboxes = rules.filter(
     ({ mark, from }) =>
       mark !== undefined || (from !== undefined && gateways.some(({ address }) => contains(from, address))),

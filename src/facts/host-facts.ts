@@ -17,142 +17,108 @@ import type { HostRoute, HostSubnet } from "./route-follower.ts";
 import type { SandboxLink, SandboxPort } from "./sandbox-links.ts";
 import type { WayOut } from "./way-out.ts";
 
-/**
- * Facts about the host, read on demand. What weft needs of them later is written to records. Plans read the records,
- * never the host.
- */
+/** Host state, read on demand. Plans never use it directly: what they need is saved in the records. */
 export interface HostFacts {
-  /** Whether iptables-legacy has tables in use. nftables does not show them. */
+  /** Whether any iptables-legacy tables are in use. They aren't visible through nftables. */
   usesLegacyIptables(): boolean;
-  /**
-   * Returns the kind of the link `name`: IFLA_INFO_KIND, or "device" for a link without one. Undefined if there is no
-   * such link.
-   */
+  /** Returns a link's IFLA_INFO_KIND, "device" if it has none, or undefined if it doesn't exist. */
   linkKind(name: string): string | undefined;
-  /** Returns the link `name`, or undefined if there is none. */
+  /** Looks up a host link by name. */
   link(name: string): HostLink | undefined;
-  /** Like {@link link}, with what matters when frames of sandboxes leave by the link. Throws KernelError. */
+  /** Like {@link link}, but includes promiscuous mode and wireless details. Throws KernelError. */
   wireLink(name: string): WireLink | undefined;
-  /** Returns the Ethernet links of hardware that are up. Each of them could be the parent of a network. */
+  /** Returns the physical Ethernet links that are up, which are the candidate parent interfaces. */
   hardwareLinks(): readonly string[];
-  /** Returns the platform of this virtual machine, if its network is known to check the sender of each frame. */
+  /** Returns this VM's platform, if it is one known to filter traffic by source address. */
   platform(): Platform | undefined;
   /**
-   * Returns the given addresses that are in use on the link, or about to be taken, by the host or by another
-   * machine. Returns none if the link does not exist or is no Ethernet link. Does not wait if the link is down or has
-   * no carrier. Rejects with ABORTED and KernelError.
+   * Returns which of the given addresses the host or another machine is using or claiming on the link. Empty
+   * if the link is missing or isn't Ethernet. Returns immediately if it is down or has no carrier. Rejects
+   * with ABORTED or KernelError.
    */
   heldAddresses(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]>;
   /**
-   * Guards addresses that {@link heldAddresses} found free, until a sandbox's interface has them. The caller has to end
-   * the guard. Throws KernelError.
+   * Watches for conflicts on addresses that {@link heldAddresses} found free, until they are assigned to a
+   * container. The caller must release the guard. Throws KernelError.
    */
   guardAddresses(link: string, probe: Pick<AddressProbe, "addresses" | "ours">): AddressGuard;
-  /**
-   * Returns the links in the host's namespace that are built on the link `name`: VLAN sub-interfaces, macvlans,
-   * ipvlans.
-   */
+  /** Returns the child links (VLAN, macvlan, ipvlan) of `name` that are in the host namespace. */
   linksOn(name: string): readonly HostLink[];
-  /**
-   * Returns the subnets that are directly on a link of the host, except weft's own links. A network with such a subnet
-   * would cut the host off from it.
-   */
+  /** Returns the host's directly connected non-weft subnets, which a network must not shadow. */
   hostSubnets(): readonly HostSubnet[];
-  /** Returns the routes of all tables, except those to weft's own networks and a router's routes of the Internet. */
+  /** Returns the routes in all tables, except weft's own and a router's full Internet table. */
   hostRoutes(): readonly HostRoute[];
-  /**
-   * Returns the host's bridges that have a port and are not weft's. A bridge without ports may belong to another
-   * container engine.
-   */
+  /** Returns non-weft bridges that have ports. An empty one may belong to another container engine. */
   bridgesInUse(): readonly string[];
-  /** Returns the bridges that have a physical port or the host's default route, and are not weft's. Throws KernelError. */
+  /** Returns non-weft bridges with a physical port or the default route. Throws KernelError. */
   uplinkBridges(): readonly string[];
-  /**
-   * Returns the ports of the host's bridge `bridge` that weft did not create, sorted. Returns none if there is no such
-   * bridge.
-   */
+  /** Returns the sorted ports of `bridge` that weft didn't create. Empty if it doesn't exist. */
   underlayPorts(bridge: string): readonly string[];
-  /**
-   * Returns all links of the host, weft's too, that have no IPv6 because their MTU is below {@link leastMtu}. Sorted.
-   */
+  /** Returns all links, including weft's, with an MTU below IPv6's {@link leastMtu}. Sorted. */
   smallLinks(): readonly string[];
-  /**
-   * Returns the addresses of the host's link `link`, without IPv6 link-local ones. Returns none if there is no such
-   * link.
-   */
+  /** Returns a link's addresses, excluding IPv6 link-local ones. Empty if the link doesn't exist. */
   addressesOn(link: string): readonly InterfaceAddress[];
-  /** Returns the addresses of all links of the host, weft's too. */
+  /** Returns the addresses of all host links, including weft's. */
   hostAddresses(): readonly HostAddress[];
-  /** Returns how packets of the host leave for the Internet, or undefined if there is no way. Throws KernelError. */
+  /** Returns the host's route to the Internet, if it has one. Throws KernelError. */
   wayOut(family: Family): WayOut | undefined;
-  /** Returns the link by which the host sends to an address, by all its rules and tables. Undefined if it has no route. Throws KernelError. */
+  /** Returns the egress link for `address` after policy routing, if any. Throws KernelError. */
   linkTo(address: IpAddress): string | undefined;
-  /** Returns the links that have an IPv4 address and are down, without weft's own. Throws KernelError. */
+  /** Returns non-weft links that have an IPv4 address but are down. Throws KernelError. */
   downLinks(): readonly string[];
   /**
-   * Describes the programs and VXLAN links that have a UDP port of the host, except weft's own tunnels: `the VXLAN link vx0`.
+   * Describes the processes and non-weft VXLAN links bound to a UDP port, such as `the VXLAN link vx0`.
    * Throws KernelError.
    */
   udpPortUsers(port: number): readonly string[];
-  /** Returns how full the kernel's tables are that can stop all traffic when they are full. */
+  /** Returns the usage of the conntrack and neighbor tables, which can block all traffic when full. */
   kernelTables(): readonly KernelTable[];
   /** Returns the links that have an IPv6 default route from a router advertisement. */
   linksWithAdvertisedRoute(): readonly string[];
-  /** Returns the chains of other programs that filter the packets which this host forwards. */
+  /** Returns the non-weft chains that filter forwarded packets. */
   foreignForwardChains(): readonly ForeignChain[];
-  /**
-   * Returns an identity of the namespace at `path` that no other namespace has, not even after a reboot. Throws
-   * KernelError if there is no namespace.
-   */
+  /** Returns a namespace ID that is unique even across reboots. Throws KernelError if it is missing. */
   netnsIdentity(path: string): string;
-  /** Returns the links that are up in the namespace at `path`, or undefined if there is no namespace. Throws KernelError. */
+  /** Returns the links that are up in a namespace, or undefined if it is gone. Throws KernelError. */
   sandboxLinks(path: string): readonly SandboxLink[] | undefined;
-  /** Returns the ports on the host's bridge `bridge` that lead into the namespace at `path`. Throws KernelError. */
+  /** Returns the ports of `bridge` whose peer is in the namespace at `path`. Throws KernelError. */
   portsInto(path: string, bridge: string): readonly SandboxPort[];
   /** Returns the open TCP connections in the namespace at `path`. Throws KernelError. */
   connectedSockets(path: string): readonly ConnectedSocket[];
-  /** Returns conntrack entries of the namespace at `path`, by default the host's. Rejects with KernelError. */
+  /** Returns conntrack entries in a namespace (default: the host's). Rejects with KernelError. */
   trackedFlows(selection: conntrack.FlowSelection, path?: string): Promise<readonly conntrack.Flow[]>;
-  /** Returns the elements in the host's set that `member` belongs to. Returns none if there is no such set. Throws KernelError. */
+  /** Lists the nftables set that `member` belongs to. Empty if it is missing. Throws KernelError. */
   elementsBeside(member: NftElementObject): readonly nftables.SetElement[];
-  /** Whether the namespace at `path` belongs to another user namespace than the host's. Throws KernelError. */
+  /** Whether the namespace at `path` is owned by a non-host user namespace. Throws KernelError. */
   hasOwnUserNamespace(path: string): boolean;
   /**
-   * Returns the value of a sysctl, such as `net/ipv4/ip_forward`, or undefined if this kernel does not have it.
-   * `netnsPath` is the path of another namespace than the host's. Throws KernelError if there is no namespace.
+   * Reads a sysctl such as `net/ipv4/ip_forward`, or returns undefined if the kernel doesn't have it.
+   * `netnsPath` defaults to the host namespace. Throws KernelError if the namespace doesn't exist.
    */
   sysctl(key: string, netnsPath?: string): string | undefined;
-  /** Returns the links, except lo and weft's own, whose sysctl `net/ipvN/conf/LINK/KEY` is not 0. Sorted. */
+  /** Returns the sorted links with a nonzero `net/ipvN/conf/LINK/KEY`, excluding lo and weft's. */
   linksWith(family: Family, key: "forwarding" | "force_forwarding"): readonly string[];
-  /**
-   * Returns the links, except weft's own, that have an IPv4 address and whose `forwarding` is off. The host forwards no IPv4 packet
-   * that arrives there. Throws KernelError.
-   */
+  /** Returns non-weft links with an IPv4 address and forwarding disabled. Throws KernelError. */
   linksWithoutForwarding(): readonly string[];
   /**
-   * Returns the text of the host's resolv.conf, or an empty text if there is none. If that file names systemd-resolved's stub, this returns
-   * the file with the servers behind the stub. A sandbox with `hostNetns` keeps the stub, which also knows the names of exposed networks.
+   * Returns the host's resolv.conf, or an empty string if there is none. If it points to the systemd-resolved
+   * stub, returns the file with the real upstream servers instead. Host-network containers keep the stub,
+   * which also resolves names on exposed networks.
    */
   resolvConf(sandbox?: { readonly hostNetns: boolean }): string;
-  /** Calls `listener` whenever a result of {@link resolvConf} changes, until the returned function is called. */
+  /** Calls `listener` when {@link resolvConf} changes. Returns an unsubscribe function. */
   followResolvConf(listener: () => void): () => void;
-  /**
-   * Calls `listener` whenever another program changes the host, until the returned function is called. Throws
-   * KernelError.
-   */
+  /** Subscribes to external host changes and returns an unsubscribe function. Throws KernelError. */
   followHost(listener: (change: HostChange) => void): () => unknown;
-  /** Finds out which of the features that weft uses this kernel has. */
+  /** Probes the kernel for each feature that weft uses. */
   features(): readonly Feature[];
-  /**
-   * Returns the feature `name` if this kernel lacks it, so that a message can name its module. Returns undefined if the
-   * kernel has it.
-   */
+  /** Returns the feature's details if the kernel is missing it, or undefined if it is available. */
   missingFeature(name: FeatureName): Feature | undefined;
   /** Closes the sockets. */
   close(): void;
 }
 
-/** A table of the kernel with a limited number of entries. */
+/** A kernel table with a size limit. */
 export interface KernelTable {
   readonly holds: "connections" | "IPv4 neighbours" | "IPv6 neighbours";
   readonly used: number;
@@ -161,7 +127,7 @@ export interface KernelTable {
   readonly sysctl: string;
 }
 
-/** Whether the host now forwards packets of the family. */
+/** Whether IP forwarding is currently enabled for `family`. */
 export function isForwarding(facts: Pick<HostFacts, "sysctl">, family: Family): boolean {
   const value = facts.sysctl(family === 4 ? "net/ipv4/ip_forward" : "net/ipv6/conf/all/forwarding");
   return value !== undefined && value !== "0";

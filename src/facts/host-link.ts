@@ -11,49 +11,48 @@ import { genetlink, NETLINK_GENERIC, NetlinkSocket, rtnetlink } from "../kernel/
 
 const { getLink, kindName, listLinks, IFF_LOOPBACK, IFF_RUNNING } = rtnetlink;
 
-/** A link of the host, with what drivers need to know when they build on it. */
+/** A host link, with the attributes that drivers need to use it as a parent. */
 export interface HostLink {
   readonly name: string;
   /** IFLA_INFO_KIND, or "device" for hardware. */
   readonly kind: string;
-  /** Bytes. */
   readonly mtu: number;
-  /** Absent if the link has no Ethernet address. */
+  /** Unset for non-Ethernet links. */
   readonly mac?: MacAddress | undefined;
   readonly loopback: boolean;
   /** Whether the link is administratively up. */
   readonly up: boolean;
-  /** Whether the link has a carrier, so that somebody can receive its frames. */
+  /** Whether the link has carrier. */
   readonly running: boolean;
-  /** Whether weft created the link, even if weft is deleting it. */
+  /** Whether weft created the link, including one that is being deleted. */
   readonly ours: boolean;
-  /** The bridge or bond that has the link as a port. */
+  /** The bridge or bond that the link is attached to. */
   readonly master?: string | undefined;
-  /** How a macvlan or ipvlan receives frames from its parent. Absent if that cannot be read, as for macvtap. */
+  /** The macvlan or ipvlan mode. Unset if it can't be read, as with macvtap. */
   readonly onParent?: { readonly mode: string; readonly flag?: IpvlanSpec["flag"] } | undefined;
-  /** Only for VLAN sub-interfaces. */
+  /** Set only for VLAN subinterfaces. */
   readonly vlan?: HostVlan | undefined;
 }
 
-/** The parent and the tag of a VLAN sub-interface. */
+/** A VLAN subinterface's parent and tag. */
 export interface HostVlan {
-  /** Absent if the parent is in another namespace. */
+  /** Unset if the parent is in another namespace. */
   readonly parent?: string | undefined;
-  /** VLAN id, 0 to 4094. */
+  /** VLAN ID, 0 to 4094. */
   readonly id: number;
   readonly protocol: "802.1Q" | "802.1ad";
 }
 
-/** Kinds of links whose IFLA_LINK is their parent. For a veth it is the other end. */
+/** Link kinds whose IFLA_LINK refers to a parent. For a veth, it refers to the peer. */
 const builtKinds: ReadonlySet<string> = new Set(["vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"]);
 
-/** Returns the link `name` in the socket's namespace, or undefined if there is none. Throws KernelError. */
+/** Looks up a link by name in the socket's namespace. Throws KernelError. */
 export function readHostLink(socket: NetlinkSocket, name: string): HostLink | undefined {
   const link = getLink(socket, name);
   return link === undefined ? undefined : hostLink(socket, link);
 }
 
-/** Returns the links that are built on the link `name`, if both are in the socket's namespace. Throws KernelError. */
+/** Returns the child links of `name` within the socket's namespace. Throws KernelError. */
 export function readLinksOn(socket: NetlinkSocket, name: string): readonly HostLink[] {
   const links = listLinks(socket);
   const below = links.find((link) => link.name === name)?.index;
@@ -100,26 +99,23 @@ function vlanOf(socket: NetlinkSocket, { kind, lower, lowerNetnsId }: rtnetlink.
   };
 }
 
-/** A link of the host, with what matters when frames of sandboxes leave by it. */
+/** A host link, with the extra attributes needed to check it as an underlay. */
 export interface WireLink extends HostLink {
-  /** How many users need the link in promiscuous mode, such as bridges, packet captures and people. */
+  /** The promiscuous mode reference count, raised by bridges, packet captures and administrators. */
   readonly promiscuity: number;
-  /** Whether the link's own flag is set, as by `ip link set promisc on`. */
+  /** Whether promiscuous mode was enabled explicitly, as with `ip link set promisc on`. */
   readonly promiscuousFlag: boolean;
-  /** Absent for a wired link. A VLAN sub-interface has the value of its parent. */
+  /** Unset for wired links. A VLAN subinterface inherits it from its parent. */
   readonly wireless?: Wireless | undefined;
 }
 
-/** How a link is wireless. The role is `unknown` if only the old wireless extensions report the link. */
+/** A wireless link's mode. `role` is `unknown` if the driver only has legacy wireless extensions. */
 export interface Wireless {
   readonly role: genetlink.WirelessInterface["role"] | "unknown";
   readonly fourAddress: boolean;
 }
 
-/**
- * Returns the link `name` in the namespace of `netnsFd`, in which `socket` must be too. Returns undefined if there is
- * none. Throws KernelError.
- */
+/** Looks up a link by name. `socket` must be in the `netnsFd` namespace. Throws KernelError. */
 export function readWireLink(socket: NetlinkSocket, netnsFd: number, name: string): WireLink | undefined {
   const link = readHostLink(socket, name);
   const state = rtnetlink.getPromiscuity(socket, name);
@@ -144,6 +140,6 @@ function wirelessOf(socket: NetlinkSocket, netnsFd: number, name: string): Wirel
   } finally {
     generic.close();
   }
-  // Drivers that are older than nl80211 only have the wireless extensions.
+  // Drivers that predate nl80211 support only wireless extensions.
   return inNetns(netnsFd, () => isWireless(name)) ? { role: "unknown", fourAddress: false } : undefined;
 }

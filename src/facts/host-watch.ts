@@ -30,26 +30,26 @@ import {
   xfrm,
 } from "../kernel/netlink/index.ts";
 
-/** An nftables transaction of another program. */
+/** An nftables transaction committed by another process. */
 export interface ForeignRules {
   readonly change: "rules";
-  /** Every table that the transaction changed, once. */
+  /** The distinct tables that the transaction changed. */
   readonly tables: readonly nftables.TableName[];
-  /** Whether one of the tables is weft's own. */
+  /** Whether any of the tables belongs to weft. */
   readonly ours: boolean;
-  /** Whether tables, chains or rules of other programs changed, and not only elements of their sets. */
+  /** Whether any non-weft table, chain or rule changed, as opposed to only set elements. */
   readonly chains: boolean;
   /** Name of the thread that made the change, at most 15 bytes. */
   readonly program: string;
 }
 
-/** Combines the notifications of each transaction into one change. */
+/** Coalesces nftables notifications into one change per transaction. */
 class RuleSetChanges {
   #tables = new Map<string, nftables.TableName>();
   #ours = false;
   #chains = false;
 
-  /** Returns the transactions that end in these messages. The last one may continue in the next messages. */
+  /** Returns the transactions that these messages complete. A partial one carries over. */
   from(messages: readonly NetlinkMessage[]): readonly ForeignRules[] {
     const changes: ForeignRules[] = [];
     for (const message of messages) {
@@ -64,7 +64,7 @@ class RuleSetChanges {
     return changes;
   }
 
-  /** Forgets a transaction whose end has not come. */
+  /** Discards any incomplete transaction. */
   reset(): void {
     this.#tables = new Map();
     this.#ours = false;
@@ -85,27 +85,24 @@ class RuleSetChanges {
   }
 }
 
-/** A change that another program made to the host and that matters to weft. */
+/** An external change to the host that affects weft. */
 export type HostChange =
   | ForeignRules
-  /** Links of weft that were removed, went down, or lost an address, a route or another setting. By name. */
+  /** Names of weft links that were removed, went down, or lost an address, route or other setting. */
   | { readonly change: "links"; readonly links: readonly string[] }
   /**
-   * Other links that appeared, disappeared, or changed in a way that matters to links built on them, and bridges that got or
-   * lost a default route. By name.
+   * Names of non-weft links that were added, removed, or changed in a way that affects child links, and of
+   * bridges that gained or lost a default route.
    */
   | { readonly change: "other links"; readonly links: readonly string[] }
   /**
-   * Neighbours and FDB entries that were deleted from weft's links, and deleted IPsec states and policies of weft. weft's
-   * own deletions are among them, because the kernel does not tell who deleted an entry.
+   * Deleted neighbor entries, FDB entries, and IPsec states and policies that belong to weft. Includes weft's
+   * own deletions, because the kernel doesn't report who deleted an entry.
    */
   | { readonly change: "entries"; readonly entries: readonly Identity[] }
-  /** Forwarding was turned off, on the host or on a link. */
+  /** Forwarding was disabled, globally or on a link. */
   | { readonly change: "forwarding" }
-  /**
-   * Anything may have changed: the kernel dropped notifications, or a program deleted all IPsec states or policies at
-   * once.
-   */
+  /** Anything may have changed: notifications were lost, or IPsec states or policies were flushed. */
   | { readonly change: "unknown" }
   /** No more changes will be reported. */
   | { readonly change: "ended"; readonly error: WeftError };
@@ -122,22 +119,19 @@ const multicastGroups = [
   rtnetlink.RTNLGRP_IPV6_NETCONF,
 ];
 
-/**
- * Size of a receive buffer, in bytes. It has to hold the notifications about hundreds of links that are deleted at
- * once.
- */
+/** Large enough for the notification burst when hundreds of links are deleted together. */
 const defaultReceiveBufferBytes = 16 * 1024 * 1024;
 
 /**
- * Reports when another program changes the host's nftables rules, takes something from weft's links, changes links on
- * which weft's may be built, deletes weft's IPsec states or policies, or turns forwarding off. The kernel sends notifications; nothing is polled.
+ * Watches for external changes to the host: nftables rules, weft's links and their potential parents, weft's
+ * IPsec states and policies, and forwarding being disabled. Uses netlink notifications rather than polling.
  *
- * Most changes of this process are not reported: nftables transactions of the calling thread, changes that complete a
- * link, and everything about links that weft is deleting. Changes to a link that stays, such as a new MTU, are
- * reported.
+ * Most of this process's own changes are filtered out: the calling thread's nftables transactions, link
+ * setup, and anything on a link that weft is deleting. Changes to an existing link, such as a new MTU, are
+ * still reported.
  *
- * The state at the beginning counts as correct. To find earlier changes, read the host after opening the watch. The
- * watch does not keep the process alive.
+ * Only changes after the watch opens are reported, so read the host state afterward to catch earlier ones.
+ * The watch doesn't keep the process alive.
  */
 export class HostWatch {
   readonly events = new Events<HostChange>();
@@ -145,7 +139,7 @@ export class HostWatch {
   readonly #links: NetlinkMonitor;
   /** Undefined on a kernel without IPsec. */
   readonly #ipsec: NetlinkMonitor | undefined;
-  /** Finds the names of links that lost an address or a route. */
+  /** Used to resolve the link indexes in notifications to names. */
   readonly #socket: NetlinkSocket;
 
   private constructor(
@@ -168,8 +162,8 @@ export class HostWatch {
   }
 
   /**
-   * Begins to watch the namespace at `netnsPath`. Must be called on the thread that changes the host, because only that
-   * thread's transactions are left out. `receiveBufferBytes` is the size of each receive buffer; see
+   * Starts watching the namespace at `netnsPath`. Call this on the thread that modifies the host, because
+   * only that thread's transactions are filtered out. `receiveBufferBytes` applies to each socket; see
    * {@link NetlinkMonitor}. Throws KernelError.
    */
   static open(netnsPath: string, receiveBufferBytes = defaultReceiveBufferBytes): HostWatch {
@@ -191,12 +185,12 @@ export class HostWatch {
     }
   }
 
-  /** Resolves when all changes until now have been reported. Rejects when the watch has ended. */
+  /** Resolves once all changes so far have been reported. Rejects if the watch has stopped. */
   async flush(): Promise<void> {
     await Promise.all([this.#rules.flush(), this.#links.flush(), this.#ipsec?.flush()]);
   }
 
-  /** Stops the watch. Nothing is reported from now on. */
+  /** Stops the watch. No further events are emitted. */
   async close(): Promise<void> {
     await runAll("close the watch", [
       () => this.#socket.close(),
@@ -219,7 +213,7 @@ export class HostWatch {
     const others = new Set<string>();
     const entries = new Set<Identity>();
     let forwardingOff = false;
-    // A bridge that goes down loses thousands of neighbours at once.
+    // Cache link lookups, because a bridge going down can delete thousands of neighbors in one burst.
     const known = new Map<number, rtnetlink.Link | undefined>();
     const linkAt = (index: number) => {
       if (!known.has(index)) known.set(index, getLink(this.#socket, index));

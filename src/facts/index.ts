@@ -1,4 +1,4 @@
-// Reads the host: links, routes, kernel features and resolv.conf.
+// Reads host state: links, routes, kernel features and resolv.conf.
 // Start with host-facts.ts.
 // May import: kernel, core.
 

@@ -54,18 +54,18 @@ import { readDownLinks, readLinkTo, readWayOut, type WayOut } from "./way-out.ts
 const { getLink, IFF_LOOPBACK, kindName, listAddresses, listLinks, listRoutes } = rtnetlink;
 const { RT_TABLE_MAIN, RTPROT_RA } = rtnetlink;
 
-/** The file with the real name servers, if the host's resolv.conf only names systemd-resolved's stub. */
+/** Lists the real upstream servers when the host uses the systemd-resolved stub. */
 const systemdResolvConf = "/run/systemd/resolve/resolv.conf";
 
-/** A summary of the host's links at one time. */
+/** A point-in-time summary of the host's links. */
 interface LinkSummary {
-  /** Ports that weft did not create, sorted, by the name of their bridge. */
+  /** Sorted non-weft ports, keyed by bridge name. */
   readonly foreignPorts: ReadonlyMap<string, readonly string[]>;
   /** Links whose MTU is too small for IPv6, sorted. */
   readonly small: readonly string[];
 }
 
-/** Facts about the host whose namespace is at a path, read by netlink and from /proc. */
+/** Reads host facts for a network namespace over netlink and from /proc. */
 export class LinuxFacts implements HostFacts {
   readonly #fd: number;
   readonly #socket: NetlinkSocket;
@@ -74,17 +74,14 @@ export class LinuxFacts implements HostFacts {
   readonly #resolvConfPath: string;
   readonly #prober: AddressProber;
   readonly #followers = new Set<ResolvConfFollower>();
-  /** Features that the kernel has. They are not probed again, because a kernel keeps its features. */
+  /** Features known to be available. Cached, because they don't go away. */
   readonly #offered = new Set<FeatureName>();
-  /**
-   * Opened on first use and kept: closing such a socket may wait until the kernel has destroyed what was deleted in its
-   * namespace.
-   */
+  /** Opened lazily and kept open, as closing it can block on the kernel's deferred nftables cleanup. */
   #netfilter: NetlinkSocket | undefined;
-  /** Summary of all links, kept until the current synchronous work ends. */
+  /** Cached until the next microtask. */
   #linkSummary: LinkSummary | undefined;
 
-  /** Opens the namespace. `resolvConfPath` is the host's own file. Probes wait by `clock`. Throws KernelError. */
+  /** Opens the namespace at `netnsPath`. `clock` times address probes. Throws KernelError. */
   constructor(netnsPath: string, resolvConfPath = "/etc/resolv.conf", clock: Clock = systemClock) {
     this.#netnsPath = netnsPath;
     this.#resolvConfPath = resolvConfPath;
@@ -178,7 +175,7 @@ export class LinuxFacts implements HostFacts {
     return this.#summariseLinks().small;
   }
 
-  /** Returns a summary of all links. It is kept for a moment, because callers ask for many networks in a row. */
+  /** Summarizes all links. Cached briefly, because callers query many networks in a row. */
   #summariseLinks(): LinkSummary {
     if (this.#linkSummary !== undefined) return this.#linkSummary;
     queueMicrotask(() => {
@@ -218,7 +215,7 @@ export class LinuxFacts implements HostFacts {
       ["IPv6 neighbours", "net/ipv6/neigh/default/gc_thresh3", "ndisc_cache"],
     ] as const;
     return tables.flatMap(([holds, sysctl, file]) => {
-      // Each line is about one processor, but begins with the number of entries of the whole table.
+      // There is one line per CPU, but each starts with the entry count for the whole table.
       const text = inNetns(this.#fd, () => readIfThere(`/proc/thread-self/net/stat/${file}`));
       const used = Number.parseInt(text?.split("\n")[1] ?? "", 16);
       const limit = Number(this.sysctl(sysctl));
@@ -354,7 +351,6 @@ export class LinuxFacts implements HostFacts {
   }
 }
 
-/** Summarises a dump of all links. */
 function summaryOf(links: readonly rtnetlink.Link[]): LinkSummary {
   const names = new Map(links.map(({ index, name }) => [index, name]));
   const foreignPorts = new Map<string, string[]>();
@@ -367,10 +363,7 @@ function summaryOf(links: readonly rtnetlink.Link[]): LinkSummary {
   return { foreignPorts, small: small.map(({ name }) => name).sort() };
 }
 
-/**
- * Returns undefined for every error, for example if the path is a folder or a broken link. Such a file names no
- * servers.
- */
+/** Returns undefined on any error, such as the path being a directory or a broken symlink. */
 function readIfPossible(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 
-/** Platforms of virtual machines whose networks are known to check the sender of each frame. */
+/** Clouds and hypervisors that are known to filter traffic by source address. */
 export const platforms = [
   "Amazon EC2",
   "Google Compute Engine",
@@ -16,22 +16,18 @@ export const platforms = [
   "VirtualBox",
 ] as const;
 
-/** The name of one of {@link platforms}. */
 export type Platform = (typeof platforms)[number];
 
-/** The folder in which the kernel shows the firmware's description of the machine (SMBIOS, DSP0134). */
+/** Where the kernel exposes the firmware's SMBIOS data (DSP0134). */
 const dmiFolder = "/sys/class/dmi/id";
 
-/** The SMBIOS texts that identify a platform. */
+/** The SMBIOS strings that identify a platform. */
 type Dmi = Readonly<Record<"sys_vendor" | "product_name" | "bios_version" | "chassis_asset_tag", string>>;
 
-/** The asset tag of Azure's chassis. Other machines on Hyper-V have another one or none. */
+/** The chassis asset tag that distinguishes Azure from other Hyper-V machines. */
 const azureChassis = "7783-7084-3265-9085-8269-3286-77";
 
-/**
- * How to recognise each platform. If several share a vendor, the more specific one comes first. cloud-init uses most of
- * these texts too (cloud-init: tools/ds-identify).
- */
+/** Platform detection rules, most specific first. Most match those in cloud-init's tools/ds-identify. */
 const signs: readonly (readonly [Platform, (dmi: Dmi) => boolean])[] = [
   [
     "Amazon EC2",
@@ -59,10 +55,7 @@ const signs: readonly (readonly [Platform, (dmi: Dmi) => boolean])[] = [
   ["VirtualBox", ({ product_name }) => product_name === "VirtualBox"],
 ];
 
-/**
- * Returns the platform of this machine, or undefined for hardware and unknown platforms. `folder` replaces
- * {@link dmiFolder}.
- */
+/** Detects the platform from SMBIOS data. Returns undefined for bare metal or an unknown platform. */
 export function readPlatform(folder: string = dmiFolder): Platform | undefined {
   const dmi: Dmi = {
     sys_vendor: textOf(folder, "sys_vendor"),
@@ -73,7 +66,7 @@ export function readPlatform(folder: string = dmiFolder): Platform | undefined {
   return signs.find(([, isSo]) => isSo(dmi))?.[0];
 }
 
-/** Returns an empty text if the firmware does not provide it, or if the machine has no SMBIOS. */
+/** Reads an SMBIOS field, or returns an empty string if it is unavailable. */
 function textOf(folder: string, file: keyof Dmi): string {
   try {
     return readFileSync(join(folder, file), "utf8").trim();

@@ -5,13 +5,13 @@ import { compact, type IpAddress, isWeftError, parseAddress } from "../core/inde
 /** A name server in a resolv.conf file. */
 export interface NameServer {
   readonly address: IpAddress;
-  /** The interface through which a link-local address is reached: `eth0` in `fe80::1%eth0`. */
+  /** The zone ID of a link-local address: `eth0` in `fe80::1%eth0`. */
   readonly zone?: string;
 }
 
-/** The content of a resolv.conf file; see resolv.conf(5). */
+/** A parsed resolv.conf file; see resolv.conf(5). */
 export interface ResolvConf {
-  /** In the order of the file. Entries that are not IP addresses are left out. */
+  /** In file order. Entries that aren't IP addresses are skipped. */
   readonly nameservers: readonly NameServer[];
   /** From the last `search` or `domain` line. */
   readonly search: readonly string[];
@@ -19,10 +19,10 @@ export interface ResolvConf {
   readonly options: readonly string[];
 }
 
-/** The last result. When weft starts, it needs the content of the host's file once for each of a thousand sandboxes. */
+/** Caches the last result, since startup parses the same file for up to a thousand containers. */
 let last: { readonly text: string; readonly says: ResolvConf } | undefined;
 
-/** Parses a resolv.conf file. Ignores invalid lines, as the C library does. */
+/** Parses a resolv.conf file, ignoring invalid lines as libc does. */
 export function parseResolvConf(text: string): ResolvConf {
   if (last?.text !== text) last = { text, says: parse(text) };
   return last.says;
@@ -53,21 +53,19 @@ function serverIn(text: string | undefined): NameServer[] {
   }
 }
 
-/** How long to wait for further changes before the file is read, ms. Many programs write the file in several steps. */
+/** Debounce delay before reading the file, since many tools write it in several steps. */
 const quietMs = 50;
 
-/** Options of a {@link ResolvConfFollower}. */
 export interface ResolvConfFollowerInit {
-  /** The files that may have the host's name servers. */
+  /** The files that may list the host's name servers. */
   readonly paths: readonly string[];
   readonly read: () => string;
   readonly listener: (text: string) => void;
 }
 
 /**
- * Calls `listener` when the text of the host's resolv.conf changes. Watches folders and not files, because most
- * programs replace the file. If the file is a symbolic link, the folder of its target is watched too. Does not keep the
- * process alive.
+ * Calls `listener` when the host's resolv.conf changes. Watches directories rather than files, because most
+ * tools replace the file. For a symlink, also watches the target's directory. Doesn't keep the process alive.
  */
 export class ResolvConfFollower {
   readonly #init: ResolvConfFollowerInit;
@@ -100,10 +98,10 @@ export class ResolvConfFollower {
   #watch(folder: string): void {
     try {
       const watcher = watch(folder, { persistent: false }, () => this.#touched());
-      watcher.on("error", () => this.#watchers.delete(folder)); // the folder is gone
+      watcher.on("error", () => this.#watchers.delete(folder)); // directory removed
       this.#watchers.set(folder, watcher);
     } catch {
-      // This host does not have the folder.
+      // The directory doesn't exist on this host.
     }
   }
 
@@ -113,14 +111,14 @@ export class ResolvConfFollower {
   }
 
   #look(): void {
-    this.#watchFolders(); // the file may now be a link to another folder
+    this.#watchFolders(); // the symlink target may have changed
     const text = this.#readOrKeep();
     if (text === this.#text) return;
     this.#text = text;
     this.#init.listener(text);
   }
 
-  /** Returns the old text if the file cannot be read, for example because it is a link to itself. */
+  /** Returns the previous contents if the file can't be read, for example due to a symlink loop. */
   #readOrKeep(): string {
     try {
       return this.#init.read();
@@ -134,6 +132,6 @@ function realFolder(path: string): readonly string[] {
   try {
     return [dirname(realpathSync(path))];
   } catch {
-    return []; // the file does not exist now
+    return []; // the file doesn't exist
   }
 }

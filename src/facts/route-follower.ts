@@ -34,58 +34,59 @@ const {
 type Route = rtnetlink.Route;
 type Link = Pick<rtnetlink.Link, "name" | "group">;
 
-/** A subnet that is directly on a link of the host. */
+/** A directly connected subnet of the host. */
 export interface HostSubnet {
   readonly subnet: Prefix;
-  /** The link's name. */
+  /** Interface name. */
   readonly link: string;
-  /** True if the host has an address there, as on a LAN. False if somebody only set a route, as for a VPN. */
+  /** True if the host has an address in the subnet (a LAN), false if it only has a route (a VPN). */
   readonly joined: boolean;
 }
 
-/** The numbers of the routing tables `main` and `local`. */
+/** IDs of the `main` and `local` routing tables. */
 export const mainTable = RT_TABLE_MAIN;
 export const localTable = 255;
 
-/** A route of the host, in any table. The table `local` has a route for each of the host's own addresses. */
+/** A host route in any table, including `local`, which has one route per host address. */
 export interface HostRoute {
   readonly destination: Prefix;
   readonly table: number;
-  /** The name of the outgoing link. Undefined if the route has none, or several. */
+  /** Outgoing interface name. Undefined if the route has no interface or more than one. */
   readonly link: string | undefined;
-  /** The routers. None if the destination is on the link. */
+  /** Next hops. Empty if the destination is directly connected. */
   readonly gateways: readonly IpAddress[];
 }
 
 /**
- * The shortest prefix of a subnet. No subnet is larger than 10.0.0.0/8. VPNs lead all traffic to themselves by shorter
- * routes, such as 0.0.0.0/1 and 128.0.0.0/1, which say as little about any address as a default route.
+ * Minimum prefix length of a real subnet; none is larger than 10.0.0.0/8. VPNs capture all traffic with
+ * shorter prefixes such as 0.0.0.0/1 and 128.0.0.0/1, which are effectively default routes.
  */
 const leastSubnetLength = 8;
 
-/** Whether a route says something about the addresses of its destination, which a default route does not. */
+/** Whether a route targets a specific range rather than acting as a default route. */
 export function isSpecific({ destination }: Pick<HostRoute, "destination">): boolean {
   return lengthOf(destination) >= leastSubnetLength;
 }
 
-/** The types of routes that say nothing about who has an address. */
+/** Route types that don't indicate that an address is in use. */
 const otherTypes: readonly Route["type"][] = ["broadcast", "anycast", "multicast", "throw"];
 
-/** The protocols of the routes that follow from an address of the host, or that come with it. */
+/** Protocols of the routes that are installed along with a host address. */
 const addressProtocols = [RTPROT_KERNEL, RTPROT_RA, RTPROT_DHCP];
 
 /**
- * Follows the host's routes in all tables, except those to weft's own networks and those of the Internet. It has no thread: each
- * read first handles the notifications that the kernel has queued meanwhile. They are complete, because the kernel
- * queues them before a change returns. So a read costs the same on a host with ten of weft's networks and with a
- * thousand, or with all routes of the Internet.
+ * Tracks the host's routes in all tables, excluding routes to weft networks and Internet routes.
+ *
+ * There is no background thread: each read first drains the queued netlink notifications. The result is
+ * always current, because the kernel queues a notification before the call that made the change returns.
+ * Reads cost the same with ten weft networks, a thousand, or a full Internet routing table.
  */
 export class RouteFollower {
   readonly #socket: NetlinkSocket;
   readonly #events: MulticastSocket;
-  /** All links by their index. */
+  /** All links, by interface index. */
   readonly #links = new Map<number, Link>();
-  /** The routes that count, by {@link keyOf}. */
+  /** Tracked routes, keyed by {@link keyOf}. */
   readonly #routes = new Map<string, Route>();
   #stale = true;
 
@@ -94,7 +95,7 @@ export class RouteFollower {
     this.#events = events;
   }
 
-  /** Begins to follow the routes of a namespace. Throws KernelError. */
+  /** Starts tracking the routes in a network namespace. Throws KernelError. */
   static open(netnsFd: number): RouteFollower {
     return inNetns(netnsFd, () => {
       const socket = NetlinkSocket.open(NETLINK_ROUTE);
@@ -109,7 +110,7 @@ export class RouteFollower {
     });
   }
 
-  /** Returns the subnets on the host's links, except those of weft's networks. Throws KernelError. */
+  /** Returns the directly connected subnets, excluding weft networks. Throws KernelError. */
   subnets(): readonly HostSubnet[] {
     return this.#current()
       .filter(leadsToSubnet)
@@ -120,7 +121,7 @@ export class RouteFollower {
       }));
   }
 
-  /** Returns the routes, also the default routes, and those that follow from the rules of policy routing. Throws KernelError. */
+  /** Returns all routes, including defaults and those implied by policy rules. Throws KernelError. */
   routes(): readonly HostRoute[] {
     const routes = this.#current().map((route) => ({
       destination: route.destination,
@@ -149,7 +150,7 @@ export class RouteFollower {
         complete = true;
       } catch (error) {
         if (!isKernelError(error, "ENOBUFS")) throw error;
-        this.#stale = true; // notifications were lost: take out the rest, then read all routes
+        this.#stale = true; // notifications were lost: drain the rest, then dump all routes
       }
     }
   }
@@ -159,8 +160,8 @@ export class RouteFollower {
     const route = decodeRoute(message);
     if (link !== undefined) this.#handleLink(link, message.type === RTM_DELLINK);
     else if (message.type === RTM_DELADDR) {
-      // Linux sends no notifications for the routes that it removes with a link's last address, nor before 6.6 for those that
-      // it removes with their source address.
+      // Linux sends no notification for routes removed along with a link's last address. Before 6.6, the same
+      // goes for routes removed along with their source address.
       const { address = "", link: index = 0 } = decodeAddress(message) ?? {};
       this.#doubt((one) => usesLink(one, index) || address.startsWith(`${one.preferredSource}/`));
     } else if (route !== undefined) this.#handleRoute(route, message);
@@ -169,13 +170,16 @@ export class RouteFollower {
   #handleRoute(route: Route, { type, flags }: NetlinkMessage): void {
     if ((flags & NLM_F_REPLACE) !== 0) this.#dropReplaced(route);
     if (!this.#counts(route)) return;
-    // The next hops of an IPv6 route come and go one by one.
+    // IPv6 multipath next hops are added and removed individually.
     if (route.nextHops !== undefined && familyOf(route.destination) === 6) this.#stale = true;
     else if (type === RTM_NEWROUTE) this.#routes.set(keyOf(route), route);
     else if (!this.#routes.delete(keyOf(route))) this.#stale = true;
   }
 
-  /** The kernel does not say which route was replaced. A routing daemon replaces often, and has one route for a destination. */
+  /**
+   * Drops the route that a replace notification superseded, which the kernel doesn't identify. Avoids a full
+   * dump for routing daemons, which replace routes often but keep one per destination.
+   */
   #dropReplaced({ destination, table, priority }: Route): void {
     const [former, ...others] = [...this.#routes.values()].filter(
       (one) => one.destination === destination && one.table === table && one.priority === priority,
@@ -189,13 +193,13 @@ export class RouteFollower {
     const former = this.#links.get(index);
     if (isGone) this.#links.delete(index);
     else this.#links.set(index, { name, group });
-    // The link's routes were left out while it was weft's.
+    // The link's routes were ignored while weft owned it.
     if (!isGone && former !== undefined && isOwnLink(former) && !isOwnLink({ group })) this.#stale = true;
-    // IPv4 routes disappear when their link does or goes down, and the kernel sends no notifications for them.
+    // The kernel silently removes IPv4 routes when their link is deleted or goes down.
     if (isGone || !up || isOwnLink({ group })) this.#doubt((route) => usesLink(route, index));
   }
 
-  /** Marks the routes as stale if the kernel may have removed one, so that the next read lists them anew. */
+  /** Forces a full dump on the next read if the kernel may have removed a tracked route. */
   #doubt(mayBeGone: (route: Route) => boolean): void {
     this.#stale ||= [...this.#routes.values()].some(mayBeGone);
   }
@@ -209,7 +213,10 @@ export class RouteFollower {
     this.#stale = false;
   }
 
-  /** A route on a link of weft counts only if a router follows, such as a container with a VPN. WireGuard's link leads to other hosts. */
+  /**
+   * Routes over weft's links are tracked only if they have a gateway, such as a VPN container. The WireGuard
+   * link is an exception because it reaches other hosts.
+   */
   #counts(route: Route): boolean {
     if (otherTypes.includes(route.type) || isLinkLocal(addressPart(route.destination))) return false;
     if (route.link === undefined) return true;
@@ -220,12 +227,12 @@ export class RouteFollower {
   }
 }
 
-/** FIB_RULE_INVERT of include/uapi/linux/fib_rules.h: `ip rule add not …`. */
+/** FIB_RULE_INVERT in include/uapi/linux/fib_rules.h, set by `ip rule add not …`. */
 const invertedRule = 2;
 
 /**
- * A rule such as `to 172.18.0.0/16 lookup 100` turns the default route of its table into a specific route. A rule for the table `main`
- * only exempts its destination from other rules.
+ * A rule such as `to 172.18.0.0/16 lookup 100` turns that table's default route into a specific route. A rule
+ * that looks up `main` only exempts its destination from other rules.
  */
 function routeOfRule(
   { to, table, flags = 0 }: rtnetlink.Rule,
@@ -238,7 +245,7 @@ function routeOfRule(
   return broader === undefined ? [] : [{ ...broader, destination: to }];
 }
 
-/** Whether the route leads to a subnet that is directly on a link. */
+/** Whether the route's destination is a directly connected subnet. */
 function leadsToSubnet(route: Route): boolean {
   const { destination, gateway, scope, protocol = 0, link, table } = route;
   if (link === undefined || table !== RT_TABLE_MAIN || gateway !== undefined || !isSpecific(route))
@@ -254,7 +261,7 @@ function usesLink(route: Route, index: number): boolean {
   return [route, ...(route.nextHops ?? [])].some(({ link }) => link === index);
 }
 
-/** Returns what tells the routes to one destination apart. */
+/** Returns a key that distinguishes between routes to the same destination. */
 function keyOf(route: Route): string {
   const { destination, table, link, priority, source, tos } = route;
   return [destination, table, link, priority, source, tos, ...gatewaysOf(route)].join(" ");

@@ -2,13 +2,16 @@ import { addressPart, type IpAddress, isIpv6, isLinkLocal, type MacAddress } fro
 import { closeFd, inNetnsAt, isNetns, openNetns } from "../kernel/index.ts";
 import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
-/** A link in a sandbox that is up. */
+/** A sandbox interface that is up. */
 export interface SandboxLink {
   readonly name: string;
   readonly addresses: readonly IpAddress[];
 }
 
-/** Returns the links that are up in the namespace at `path`, or undefined if there is no namespace. Throws KernelError. */
+/**
+ * Returns the links that are up in the namespace at `path`, or undefined if the namespace doesn't exist.
+ * Throws KernelError.
+ */
 export function readSandboxLinks(path: string): readonly SandboxLink[] | undefined {
   if (!isNetns(path)) return undefined;
   const socket = inNetnsAt(path, () => NetlinkSocket.open(NETLINK_ROUTE));
@@ -24,18 +27,21 @@ export function readSandboxLinks(path: string): readonly SandboxLink[] | undefin
   }
 }
 
-/** A port of a bridge of the host, with the addresses of its other end in a sandbox. */
+/** A port on a host bridge, with the addresses of its veth peer inside a sandbox. */
 export interface SandboxPort {
   readonly link: string;
   readonly mac: MacAddress;
   readonly addresses: readonly IpAddress[];
 }
 
-/** Returns the ports of `bridge` whose other ends are in the namespace at `path`. `host` is a socket on the host. Throws KernelError. */
+/**
+ * Returns the ports of `bridge` whose veth peers are in the namespace at `path`. `host` is a socket in the
+ * host namespace. Throws KernelError.
+ */
 export function readPortsInto(host: NetlinkSocket, path: string, bridge: string): readonly SandboxPort[] {
   const master = rtnetlink.getLink(host, bridge)?.index;
   if (master === undefined || !isNetns(path)) return [];
-  // A container can make links with any index, so only the host's end says where a pair leads.
+  // A container can create links with any index, so trust only the host end of a veth pair.
   const ports = rtnetlink.listLinks(host).filter((link) => link.master === master);
   const id = idOf(host, path);
   const own = ports.filter(({ lowerNetnsId }) => id !== undefined && lowerNetnsId === id);

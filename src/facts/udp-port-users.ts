@@ -5,15 +5,15 @@ import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
 const { listLinks, listNamespaceIds, namespaceIdOf } = rtnetlink;
 
-/** A socket as /proc/net/udp shows it. */
+/** An entry in /proc/net/udp. */
 interface UdpSocket {
   readonly inode: string;
   readonly uid: string;
 }
 
 /**
- * Describes who has a UDP port in the namespace of `netnsFd`, except weft's own tunnels. `socket` must be in this namespace too.
- * Throws KernelError.
+ * Describes the processes and tunnels using a UDP port in the `netnsFd` namespace, excluding weft's tunnels.
+ * `socket` must be in the same namespace. Throws KernelError.
  */
 export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: number): readonly string[] {
   const hasPort = ({ kind }: rtnetlink.Link) => kind?.kind === "vxlan" && kind.port === port;
@@ -26,7 +26,7 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
       .filter((link) => hasPort(link) && !isOwnLink(link))
       .map(({ name }) => `the VXLAN link ${name} in another network namespace`),
   ];
-  // The socket of a link that is up has the port on all addresses of its family, so no program can have it there.
+  // A VXLAN link that is up binds the wildcard address, so no process can use the port in that family.
   const linkFamilies = here.filter(({ up }) => up).map(familyOfTunnel);
   const sockets = ([4, 6] as const)
     .filter((family) => !linkFamilies.includes(family))
@@ -42,24 +42,24 @@ function familyOfTunnel({ kind }: rtnetlink.Link): Family {
 }
 
 /**
- * Returns the VXLAN links that were created on the host and moved to another namespace, as Docker's swarm does. Their sockets stay
- * on the host, and may be the same as those of weft's tunnels.
+ * Returns the VXLAN links that were created on the host and then moved to another namespace, as Docker Swarm
+ * does. Their sockets stay on the host and may be shared with weft's tunnels.
  */
 function movedTunnels(socket: NetlinkSocket, netnsFd: number): readonly rtnetlink.Link[] {
   const links = listNamespaceIds(socket).flatMap((netnsId) => {
     try {
       return listLinks(socket, { kind: "vxlan", netnsId });
     } catch (error) {
-      // The namespace has just ended, or it belongs to a user namespace above this process's.
+      // The namespace was just destroyed, or is owned by an ancestor user namespace.
       if (isKernelError(error, "EINVAL", "EACCES")) return [];
       throw error;
     }
   });
-  const host = namespaceIdOf(socket, netnsFd); // the dumps give the host an id if a link refers to it
+  const host = namespaceIdOf(socket, netnsFd); // the dumps assign the host an ID if a link uses it
   return links.filter(({ lowerNetnsId }) => lowerNetnsId !== undefined && lowerNetnsId === host);
 }
 
-/** Returns the sockets with a port in the calling thread's namespace. */
+/** Returns the sockets bound to `port` in the calling thread's namespace. */
 function udpSockets(family: Family, port: number): readonly UdpSocket[] {
   const text = unlessGone(() => readFileSync(`/proc/thread-self/net/udp${family === 4 ? "" : 6}`, "utf8"));
   return (text ?? "").split("\n").flatMap((line) => {
@@ -69,7 +69,7 @@ function udpSockets(family: Family, port: number): readonly UdpSocket[] {
   });
 }
 
-/** Describes a process for each of the sockets that one has open. */
+/** Describes one owning process per socket, skipping sockets that no process has open. */
 function programsWith(sockets: readonly UdpSocket[]): readonly string[] {
   const wanted = new Map(sockets.map(({ inode, uid }) => [`socket:[${inode}]`, uid]));
   const found = new Set<string>();
@@ -84,13 +84,13 @@ function programsWith(sockets: readonly UdpSocket[]): readonly string[] {
   return [...found];
 }
 
-/** A program chooses its own name, and the name goes into logs. */
+/** Returns a process name sanitized for logging, since a process can set its name to anything. */
 function nameOf(pid: string): string {
   const name = unlessGone(() => readFileSync(`/proc/${pid}/comm`, "utf8")) ?? "";
   return name.trim().replace(new RegExp(unprintable, "gu"), "?");
 }
 
-/** Returns undefined for every error: processes end and close files at any time, and a kernel may lack IPv6. */
+/** Returns undefined on error: processes can exit or close files at any time, and IPv6 may be absent. */
 function unlessGone<T>(read: () => T): T | undefined {
   try {
     return read();

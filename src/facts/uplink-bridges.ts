@@ -4,17 +4,17 @@ import { readWayOut } from "./way-out.ts";
 
 const { kindName, listLinks } = rtnetlink;
 
-/** The kinds of links that are built on network cards. The cards themselves have no kind. */
+/** Link kinds that are stacked on physical NICs. The NICs themselves have no kind. */
 const onHardware = ["bond", "team", "vlan", "dsa"];
 
-/** Whether a port of a bridge leads to a physical network, and not to a container, a virtual machine or a tunnel. */
+/** Whether a bridge port connects to a physical network rather than a container, VM or tunnel. */
 export function isPhysicalPort({ kind }: Pick<rtnetlink.Link, "kind">): boolean {
   return kind === undefined || onHardware.includes(kindName(kind));
 }
 
 /**
- * Returns the bridges by which the host itself is connected: those with a physical port or with the default route. weft's
- * own are left out. Throws KernelError.
+ * Returns the bridges that serve as host uplinks, meaning they have a physical port or carry the default
+ * route. Excludes weft's bridges. Throws KernelError.
  */
 export function readUplinkBridges(socket: NetlinkSocket): readonly string[] {
   const waysOut = ([4, 6] as const).map((family) => readWayOut(socket, family)?.link.name);

@@ -13,15 +13,21 @@ import type { HostFacts } from "./host-facts.ts";
 import { parseResolvConf } from "./resolv-conf.ts";
 import { isSpecific, localTable } from "./route-follower.ts";
 
-/** The addresses that a host could no longer reach if a network had them. */
+/** Prefixes that would become unreachable from the host if a new network overlapped them. */
 export interface UsedPrefixes {
-  /** The host's own addresses and their subnets, its routers, and its name servers. */
+  /** The host's addresses, their subnets, and its gateways and name servers. */
   readonly taken: readonly Prefix[];
-  /** The destinations of its other specific routes. Not all of a destination may be in use: a VPN often claims all private addresses. */
+  /**
+   * Destinations of the remaining non-default routes. These may be only partly in use: VPNs often route the
+   * entire private address space.
+   */
   readonly routed: readonly Prefix[];
 }
 
-/** Returns what the subnet of a new network has to avoid on this host. `others` are further machines that it has to reach. */
+/**
+ * Returns the prefixes that a new subnet must avoid on this host. `others` lists additional addresses that
+ * must stay reachable.
+ */
 export function usedPrefixes(
   facts: Pick<HostFacts, "hostSubnets" | "hostRoutes" | "resolvConf">,
   others: readonly IpAddress[],
@@ -42,18 +48,18 @@ export function usedPrefixes(
   return { taken: [...taken].filter(canBeHidden), routed: [...routed].filter(canBeHidden) };
 }
 
-/** Returns the prefix that has only the address by which a host reaches this machine. */
+/** Returns the /32 or /128 prefix for an address, treating IPv4-mapped addresses as IPv4. */
 export function addressPrefix(machine: IpAddress): Prefix {
   const address = unmapped(machine);
   return prefixOf(address, bitsOf(familyOf(address)));
 }
 
-/** A host reaches ::ffff:a.b.c.d by IPv4 (RFC 4291 §2.5.5.2). */
+/** Converts ::ffff:a.b.c.d to the IPv4 address it represents (RFC 4291 §2.5.5.2). */
 function unmapped(address: IpAddress): IpAddress {
   return parseAddress(address.replace(/^::ffff:(?=.*\.)/, ""));
 }
 
-/** No network hides a loopback or link-local address. */
+/** Loopback and link-local addresses can't be shadowed by a network. */
 function canBeHidden(prefix: Prefix): boolean {
   return !isLoopback(addressPart(prefix)) && !isLinkLocal(addressPart(prefix));
 }

@@ -5,19 +5,19 @@ import { type HostLink, readHostLink } from "./host-link.ts";
 
 const { getLink, listAddresses, listLinks, routeTo } = rtnetlink;
 
-/** How packets of the host leave for the Internet. */
+/** The host's route to the Internet. */
 export interface WayOut {
   readonly link: HostLink;
-  /** The router. Absent if the whole Internet is said to be on the link, as for a tunnel. */
+  /** Next hop. Absent if the default route has no gateway, as on a tunnel. */
   readonly gateway?: IpAddress | undefined;
-  /** The host's own address in these packets. */
+  /** Source address of outgoing packets. */
   readonly source?: IpAddress | undefined;
 }
 
-/** The addresses of a.root-servers.net, which stand for the Internet: nobody has a route for them alone. */
+/** Addresses of a.root-servers.net, used to find the default route since they have no specific route. */
 const outside = { 4: "198.41.0.4", 6: "2001:503:ba3e::2:30" } as Readonly<Record<Family, IpAddress>>; // both are valid
 
-/** Asks the kernel how packets leave for the Internet. Returns undefined if there is no way. Throws KernelError. */
+/** Looks up the route to the Internet. Returns undefined if there is none. Throws KernelError. */
 export function readWayOut(socket: NetlinkSocket, family: Family): WayOut | undefined {
   const route = routeTo(socket, outside[family]);
   const name = route?.link === undefined ? undefined : getLink(socket, route.link)?.name;
@@ -26,15 +26,15 @@ export function readWayOut(socket: NetlinkSocket, family: Family): WayOut | unde
   return { link, gateway: route?.gateway ?? route?.via, source: route?.preferredSource };
 }
 
-/** Asks the kernel by which link it would send a packet. Returns undefined if it cannot send one. Throws KernelError. */
+/** Returns the outgoing interface for an address, or undefined if unroutable. Throws KernelError. */
 export function readLinkTo(socket: NetlinkSocket, address: IpAddress): string | undefined {
   const link = routeTo(socket, address)?.link;
   return link === undefined ? undefined : getLink(socket, link)?.name;
 }
 
 /**
- * Returns the links of others that have an IPv4 address and are down. The kernel removes IPv6 addresses when a link goes
- * down. Throws KernelError.
+ * Returns the non-weft links that are down but have an IPv4 address. IPv6 isn't checked because the kernel
+ * removes IPv6 addresses when a link goes down. Throws KernelError.
  */
 export function readDownLinks(socket: NetlinkSocket): readonly string[] {
   const withAddress = new Set(listAddresses(socket, { family: 4 }).map(({ link }) => link));

@@ -2,38 +2,37 @@ interface Broadcast {
   readonly subject: string;
   readonly message: Uint8Array;
   readonly finished: (() => void) | undefined;
-  /** Number of finished rounds in which the message was sent. */
+  /** Number of completed rounds that included this message. */
   transmits: number;
 }
 
-/** Room for messages in one packet. */
+/** The space available for messages in one packet. */
 export interface MessageRoom {
-  /** Bytes that each message needs in addition to its length. */
+  /** Framing overhead per message, in bytes. */
   readonly overhead: number;
-  /** Bytes for all messages together, including overhead. */
+  /** Total bytes available, including overhead. */
   readonly limit: number;
-  /** Largest number of messages. Unlimited by default. */
+  /** Maximum number of messages. Unlimited by default. */
   readonly maxMessages?: number;
-  /** Selects only messages that were never sent before. */
+  /** Selects only messages that have not been sent yet. */
   readonly newOnly?: boolean;
 }
 
-/** When this many messages do not fit into a packet, `take` stops searching for shorter ones. */
+/** `take` stops looking for smaller messages after skipping this many that don't fit in the packet. */
 const maxMisses = 100;
 
 /**
- * Encoded messages that wait to be gossiped. Each message is sent in a limited number of rounds, enough to reach nearly
- * every node (see {@link retransmitLimit}). Messages that were sent least often go first, the oldest of them before
- * newer ones.
+ * Queue of encoded messages to gossip. Each message is retransmitted for enough rounds to reach nearly every
+ * node (see {@link retransmitLimit}). Messages are ordered by transmit count, then oldest first.
  */
 export class BroadcastQueue {
-  /** Messages by subject, in the order of arrival. The index is the number of transmits. */
+  /** One map per transmit count, holding messages by subject in arrival order. */
   readonly #tiers: Map<string, Broadcast>[] = [];
   readonly #bySubject = new Map<string, Broadcast>();
   readonly #takenInRound: Broadcast[] = [];
   readonly #capacity: number;
 
-  /** `capacity` is the largest number of messages. A full queue drops one of the most often sent messages. */
+  /** Once the queue holds `capacity` messages, adding another evicts the most-transmitted one. */
   constructor(capacity = Number.POSITIVE_INFINITY) {
     this.#capacity = capacity;
   }
@@ -43,8 +42,9 @@ export class BroadcastQueue {
   }
 
   /**
-   * Adds a message, which replaces an older one about the same subject. `finished` runs once: after the last
-   * transmission, or when the message is dropped. Returns false when the queue was full and dropped another message.
+   * Queues a message, replacing any older one with the same subject. `finished` is called once, after the
+   * last transmission or when the message is dropped. Returns false if the queue was full and another message
+   * was evicted.
    */
   add(subject: string, message: Uint8Array, finished?: () => void): boolean {
     this.remove(subject);
@@ -65,7 +65,7 @@ export class BroadcastQueue {
     for (const subject of [...this.#bySubject.keys()]) this.remove(subject);
   }
 
-  /** Takes messages for one packet. Each message is taken only once until {@link endRound}. */
+  /** Takes messages for one packet. They are not returned again until after {@link endRound}. */
   take({
     overhead,
     limit,
@@ -92,7 +92,7 @@ export class BroadcastQueue {
     return taken.map(({ message }) => message);
   }
 
-  /** Ends a round. Queues the taken messages again, except those that have now been sent in `maxTransmits` rounds. */
+  /** Ends a round and requeues the taken messages that have not yet reached `maxTransmits`. */
   endRound(maxTransmits: number): void {
     const finished: Broadcast[] = [];
     for (const broadcast of this.#takenInRound.splice(0)) {
@@ -101,7 +101,7 @@ export class BroadcastQueue {
       if (broadcast.transmits >= maxTransmits || isReplaced) finished.push(broadcast);
       else this.#put(broadcast);
     }
-    for (const broadcast of finished) broadcast.finished?.(); // at the end, because callbacks may add messages
+    for (const broadcast of finished) broadcast.finished?.(); // last, because callbacks may add messages
   }
 
   /** Takes messages for one packet and ends the round. */
@@ -131,8 +131,8 @@ export class BroadcastQueue {
 }
 
 /**
- * Returns in how many rounds a message is sent, so that it reaches nearly every one of `nodes` nodes (memberlist:
- * util.go, retransmitLimit). `mult` is the `retransmitMult` of memberlist's configuration.
+ * Returns the number of rounds needed for a message to reach nearly all of `nodes` nodes (memberlist:
+ * util.go, retransmitLimit). `mult` is memberlist's `retransmitMult` setting.
  */
 export function retransmitLimit(mult: number, nodes: number): number {
   return mult * Math.ceil(Math.log10(nodes + 1));

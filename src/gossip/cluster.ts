@@ -1,68 +1,62 @@
 import type { IpAddress } from "../core/index.ts";
 
-/** A node of the cluster, as membership knows it. */
+/** A cluster node as seen by the membership protocol. */
 export interface Member {
-  /** Unique in the cluster. The node's operator chooses it. */
+  /** Chosen by the operator. Must be unique in the cluster. */
   readonly name: string;
   readonly address: IpAddress;
-  /** The node uses this port for UDP and for TCP. */
+  /** Used for both UDP and TCP. */
   readonly port: number;
-  /** Data of the node's delegate. At most 512 bytes. */
+  /** Metadata supplied by the node's delegate, up to 512 bytes. */
   readonly meta: Uint8Array;
   readonly state: MemberState;
 }
 
-/** State of a member. On the wire it is a number: the position in this list, from 0 (memberlist: state.go). */
+/** Encoded on the wire as the zero-based position in this list (memberlist: state.go). */
 export type MemberState = "alive" | "suspect" | "dead" | "left";
 
-/**
- * The part of membership that the network database (src/gossip/networkdb) uses. `Membership` implements it.
- * The database's tests use a fake.
- */
+/** The subset of `Membership` that NetworkDB (src/gossip/networkdb) depends on. Tests use a fake. */
 export interface Cluster {
-  /** Name of this node. */
+  /** The local node's name. */
   readonly self: string;
-  /** Returns all members that are alive or suspect, this node included. */
+  /** Returns all alive or suspect members, including the local node. */
   members(): readonly Member[];
   member(name: string): Member | undefined;
-  /**
-   * Sends one user message in a UDP packet, which may be lost. Throws GOSSIP_TOO_LONG when the message does not fit
-   * into a packet.
-   */
+  /** Sends a user message over UDP, best effort. Throws GOSSIP_TOO_LONG if it doesn't fit in a packet. */
   sendPacket(to: Member, message: Uint8Array): void;
   /**
-   * Sends one user message over TCP. Resolves when the message was written to the connection; the peer may not have
-   * read it yet. Rejects with GOSSIP_UNREACHABLE when no connection opens within the TCP timeout.
+   * Sends a user message over TCP. Resolves once the message is written, which may be before the peer reads
+   * it. Rejects with GOSSIP_UNREACHABLE if it can't connect within the TCP timeout.
    */
   sendReliable(to: Member, message: Uint8Array): Promise<void>;
 }
 
 /**
- * The layer above membership: the network database. Membership asks the delegate for data to send, and tells it
- * about received data and about other members. Events for this node itself are never reported. Corresponds to
- * memberlist's Delegate and EventDelegate.
+ * Hooks for the layer above membership (NetworkDB). The delegate supplies data to gossip and is notified of
+ * incoming data and member changes, but never of changes to the local node. Corresponds to memberlist's
+ * Delegate and EventDelegate.
  */
 export interface ClusterDelegate {
-  /** Returns the data that this node's alive messages carry. At most `limit` bytes; longer data is not sent. */
+  /** Returns the metadata for this node's alive messages. It is not sent if it exceeds `limit` bytes. */
   meta(limit: number): Uint8Array;
   /**
-   * Receives a user message from a packet or a stream. `bytes` is valid only during the call. Throws GOSSIP_MALFORMED if
-   * the message cannot be read; membership counts that and drops the message.
+   * Handles a user message from a packet or stream. `bytes` is valid only during the call. Throws
+   * GOSSIP_MALFORMED if the message can't be decoded; the caller counts the error and drops the message.
    */
   received(bytes: Uint8Array): void;
   /**
-   * Returns user messages that fill the rest of a packet. Their lengths, plus `overhead` bytes for each message, must
-   * add up to at most `limit`.
+   * Returns user messages to piggyback on a packet. Their total size, including `overhead` bytes per message,
+   * must not exceed `limit`.
    */
   broadcasts(overhead: number, limit: number): readonly Uint8Array[];
-  /** Returns the delegate's state for a push/pull. `join` is true when a node joins the cluster by this push/pull. */
+  /** Returns the state to send in a push/pull sync. `join` is true if the sync is part of a join. */
   localState(join: boolean): Uint8Array;
-  /** Merges the delegate's state of the other side of a push/pull. */
+  /** Merges the peer's delegate state received in a push/pull sync. */
   mergeState(bytes: Uint8Array, join: boolean): void;
-  /** A member joined, or came back after it had died or left. */
+  /** Called when a member joins, or rejoins after failing or leaving. */
   joined(member: Member): void;
-  /** A member died or left; `member.state` says which. */
+  /** Called when a member fails or leaves, as indicated by `member.state`. */
   gone(member: Member): void;
-  /** The meta or the address of a member changed. */
+  /** Called when a member's metadata or address changes. */
   updated(member: Member): void;
 }

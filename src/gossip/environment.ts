@@ -1,35 +1,33 @@
 import type { Random } from "../core/index.ts";
 
-/**
- * Clock, random numbers and log of a gossip node. Tests inject a virtual clock, on which thousands of nodes can run.
- */
+/** A gossip node's clock, RNG and logger. Tests inject a virtual clock to simulate thousands of nodes. */
 export interface Environment {
   readonly timers: Timers;
-  /** Chooses, for example, the members that receive a message. Never used for keys. */
+  /** Used for choices such as gossip targets, never for key material. */
   readonly random: Random;
   readonly log: GossipLog;
   /**
-   * Returns the ms since 1970. The network database derives its highest Lamport time from it. Without it, the monotonic
-   * clock serves, which suits nodes that share their timers.
+   * Returns Unix time in ms, from which NetworkDB derives its maximum Lamport time. Defaults to the monotonic
+   * clock, which works when all nodes share the same timers.
    */
   readonly wallClock?: () => number;
 }
 
 /** Clock and timers. All times are in ms. */
 export interface Timers {
-  /** Returns the time since an arbitrary start. It never jumps, unlike the system clock. */
+  /** Returns the time since an arbitrary origin. Unlike the system clock, it never jumps. */
   monotonic(): number;
-  /** Runs `task` once, after `delay` ms. Returns a function that cancels the timer and may be called more than once. */
+  /** Runs `task` once after `delay` ms. Returns an idempotent cancel function. */
   after(delay: number, task: () => void): () => void;
 }
 
-/** Log for the operator of a node. */
+/** Logger for operator-facing messages. */
 export interface GossipLog {
   warn(message: string, details: Readonly<Record<string, string | number>>): void;
   info(message: string, details: Readonly<Record<string, string | number>>): void;
 }
 
-/** Timers on the machine's own clock. A pending timer keeps the process alive. */
+/** Timers backed by the real clock. A pending timer keeps the process alive. */
 export const systemTimers: Timers = {
   monotonic: () => performance.now(),
   after(delay, task) {

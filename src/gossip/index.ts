@@ -1,4 +1,4 @@
-// Finds out which hosts answer, and spreads the tables that they share.
+// Gossip-based failure detection and replication of shared tables between hosts.
 // Start with membership/membership.ts, then networkdb/network-db.ts.
 // May import: core.
 

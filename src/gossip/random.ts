@@ -1,17 +1,17 @@
 import type { Random } from "../core/index.ts";
 
-/** Returns a number from 0 up to, but not including, 1. */
+/** Returns a random number in [0, 1). */
 export function randomFraction(random: Random): number {
   const [a = 0, b = 0, c = 0, d = 0] = random.bytes(4);
   return (((a << 24) | (b << 16) | (c << 8) | d) >>> 0) / 2 ** 32;
 }
 
-/** Returns an integer from 0 to `limit` - 1. `limit` is at most 2^32. */
+/** Returns a random integer in [0, `limit`). `limit` must not exceed 2^32. */
 export function randomBelow(random: Random, limit: number): number {
   return Math.floor(randomFraction(random) * limit);
 }
 
-/** Returns `count` random elements of `items`, or all of them in random order when there are fewer. */
+/** Returns up to `count` randomly chosen elements of `items`, in random order. */
 export function sample<T>(random: Random, items: Iterable<T>, count: number): T[] {
   const rest = [...items];
   const size = Math.min(count, rest.length);

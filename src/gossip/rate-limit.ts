@@ -1,6 +1,6 @@
 import type { Timers } from "./environment.ts";
 
-/** Limits how often per second other nodes' messages can make this node act. */
+/** Per-second rate limiter for work triggered by messages from other nodes. */
 export class RateLimit {
   readonly #timers: Timers;
   readonly #perSecond: number;
@@ -12,7 +12,7 @@ export class RateLimit {
     this.#perSecond = perSecond;
   }
 
-  /** Uses up one permit. Returns false when none is left for the current second. */
+  /** Consumes one token. Returns false if none are left in the current second. */
   take(): boolean {
     const second = Math.floor(this.#timers.monotonic() / 1000);
     if (second !== this.#second) {

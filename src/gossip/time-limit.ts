@@ -1,13 +1,13 @@
 import type { Timers } from "./environment.ts";
 import { MalformedMessage } from "./wire/index.ts";
 
-/** The longest time for the items of one list in a message, in ms. */
+/** Maximum time to spend processing one list in a message. */
 const limitMs = 400;
 
 /**
- * Returns a function to call before each item of a message's list. The function throws GOSSIP_MALFORMED when the items have taken too
- * long. Limits on sizes cannot bound the time, because one short item can change thousands of entries. If the process has only stood
- * still, a later exchange brings the rest.
+ * Returns a deadline check to call before processing each list item in a message. The check throws
+ * GOSSIP_MALFORMED once time runs out. Size limits alone can't bound processing time, because one small item
+ * can change thousands of entries. If the process was merely paused, a later sync delivers the skipped items.
  */
 export function timeLimit(timers: Pick<Timers, "monotonic">): () => void {
   const end = timers.monotonic() + limitMs;

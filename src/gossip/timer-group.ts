@@ -2,7 +2,7 @@ import type { Random } from "../core/index.ts";
 import type { Timers } from "./environment.ts";
 import { randomFraction } from "./random.ts";
 
-/** Timers that are cancelled together, so that a closed node does not keep the process alive. */
+/** Timers that are canceled together, so that a closed node does not keep the process alive. */
 export class TimerGroup implements Timers {
   readonly #timers: Timers;
   readonly #pending = new Set<() => void>();
@@ -31,8 +31,8 @@ export class TimerGroup implements Timers {
   }
 
   /**
-   * Runs `task` every `interval()` ms. The first run comes after a random part of the interval, so that nodes that were
-   * started together do not all act at the same time.
+   * Runs `task` every `interval()` ms. The first run is delayed by a random fraction of the interval, so that
+   * nodes started together don't run in lockstep.
    */
   every(random: Random, interval: () => number, task: () => void): void {
     const schedule = (delay: number) => {
@@ -44,7 +44,7 @@ export class TimerGroup implements Timers {
     schedule(randomFraction(random) * interval());
   }
 
-  /** Cancels all timers. New ones never run. */
+  /** Cancels all pending timers. Timers scheduled afterward never fire. */
   close(): void {
     this.#isClosed = true;
     for (const cancel of [...this.#pending]) cancel();

@@ -1,5 +1,6 @@
-// An archive is loaded in two steps. skopeo first converts it to a directory of blobs, without any access to the image store, because
-// some versions follow the links in an archive. The second step reads those blobs exactly as it would read a registry's.
+// An archive is loaded in two steps. skopeo first converts it to a directory of blobs, without any access to
+// the image store, because some versions follow the links in an archive. The second step reads those blobs
+// exactly as it would read a registry's.
 
 import {
   createReadStream,
@@ -23,7 +24,10 @@ import { type Unpacking, unpack } from "./unpack.ts";
 
 const maxTags = 256;
 
-/** Returns a path of an archive that can be mounted for skopeo. Throws IMAGE_UNAVAILABLE unless it is a regular file. */
+/**
+ * Returns a path to the archive that can be mounted for skopeo. Throws IMAGE_UNAVAILABLE if the archive is
+ * not a regular file.
+ */
 export async function mountableArchive(file: string, { scratch, signal }: Unpacking): Promise<string> {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found?.isFile() !== true) throw new WeftError("IMAGE_UNAVAILABLE", "the daemon finds no such file");
@@ -36,8 +40,8 @@ export async function mountableArchive(file: string, { scratch, signal }: Unpack
 }
 
 /**
- * Unpacks the images in an archive of `docker save` or `podman save`, or in an OCI image layout with one image. Returns each with the
- * full names that it has in the archive. Throws IMAGE_UNAVAILABLE.
+ * Unpacks a `docker save` or `podman save` archive, or a single-image OCI layout. Returns each image with its
+ * fully qualified names from the archive. Throws IMAGE_UNAVAILABLE.
  */
 export async function unpackArchive(
   file: string,
@@ -102,7 +106,10 @@ async function unpackStaged(archive: string, reference: string, unpacking: Unpac
   return image;
 }
 
-/** People compress what `docker save` writes, and Debian's skopeo cannot read that. Returns the path of the plain archive. */
+/**
+ * Decompresses the archive if needed and returns the uncompressed file's path. Users often gzip `docker save`
+ * output, which Debian's skopeo can't read.
+ */
 async function withoutGzip(path: string, { scratch, signal }: Unpacking): Promise<string> {
   const start = await buffer(createReadStream(path, { end: 1 }));
   if (start.toString("hex") !== "1f8b") return path;

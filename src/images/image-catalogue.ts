@@ -4,16 +4,17 @@ import type { StoreReader, Transaction } from "../store/index.ts";
 import { type ImageRecord, imageTable, isTag } from "./image-record.ts";
 import { fullName, parseImageName, shortName } from "./registry/index.ts";
 
-/** Returns the names of the sandboxes that have an image. */
+/** Returns the names of the containers that use an image. */
 export type UsersOf = (image: Id) => readonly string[];
 
-/** Returns the image with a name, an id, or the beginning of an id. Throws INVALID_NAME and AMBIGUOUS_ID. */
+/** Looks up an image by name, ID or ID prefix. Throws INVALID_NAME or AMBIGUOUS_ID. */
 export function lookUp(reader: StoreReader, reference: string): ImageRecord | undefined {
   const images = imageTable.list(reader);
   const name = fullName(parseImageName(reference));
   const named = images.find(({ names }) => names.includes(name));
   if (named !== undefined) return named;
-  // A short word such as `db` or `cafe` is a name. The wrong image would run otherwise, instead of a pull.
+  // Treat short hex strings such as `db` or `cafe` as names. Matching them as ID prefixes would run the wrong
+  // image instead of pulling the right one.
   const digits = /^(?:sha256:)?([0-9a-f]{12,64})$/.exec(reference)?.[1] ?? "";
   const id = findByPrefix(
     images.map((image) => image.id),
@@ -30,8 +31,8 @@ export function findImage(reader: StoreReader, reference: string): ImageRecord {
 }
 
 /**
- * Records an image with further full names. Other images lose these names. `pulledAs` marks a pull for a task. Without it, the image
- * becomes the user's for good.
+ * Stores an image and assigns it the `added` names, removing them from any other image. `pulledAs` marks an
+ * image pulled for a task; without it, the image becomes permanently user-owned.
  */
 export function putImage(
   transaction: Transaction,
@@ -51,7 +52,10 @@ export function putImage(
   return record;
 }
 
-/** Removes a name, and with the last tag the image. An id stands for all names. Throws IMAGE_NOT_FOUND and IMAGE_IN_USE. */
+/**
+ * Untags an image, and deletes it if that was its last tag. Removing by ID removes all of its names. Throws
+ * IMAGE_NOT_FOUND or IMAGE_IN_USE.
+ */
 export function removeImage(
   transaction: Transaction,
   reference: string,
@@ -76,7 +80,7 @@ export function removeImage(
   );
 }
 
-/** Removes the images without a sandbox: with `all` all of them, and otherwise those without a tag. */
+/** Removes unused untagged images, or every unused image if `all` is set. */
 export function pruneImages(transaction: Transaction, all: boolean, usersOf: UsersOf): ImageRemoval {
   const removals = imageTable
     .list(transaction)

@@ -7,32 +7,32 @@ import { isReservedPath } from "../runtime/index.ts";
 import { arrayOf, IdText, recordOf, Table } from "../store/index.ts";
 import { shortName } from "./registry/index.ts";
 
-/** An image of this host. */
+/** An image stored on this host. */
 const ImageRecord = recordOf({
-  /** The digest of its configuration. */
+  /** Digest of the image config. */
   id: IdText,
-  /** Full names, each with a tag or with a digest. No two images have the same name. */
+  /** Fully qualified names, each with a tag or digest. Names are unique across images. */
   names: arrayOf(z.string()),
-  /** When it was built, in ms since 1970. */
+  /** Build time, in ms since the Unix epoch. */
   created: z.number(),
-  /** Bytes of all layers. */
+  /** Total size of all layers, in bytes. */
   size: z.number(),
-  /** By Go's names, such as amd64. */
+  /** A GOARCH value, such as amd64. */
   architecture: z.string(),
   config: Image.shape.Config,
-  /** The ids of the layers in the LayerStore, the top layer first. */
+  /** Layer IDs in the LayerStore, top layer first. */
   layers: arrayOf(IdText),
-  /** The id that the image has in the host's Docker, if it is a copy from there. */
+  /** Docker's ID for the image, if it was copied from the local Docker Engine. */
   dockerId: z.string().optional(),
-  /** The reference by which a task pulled the image. Only such images are garbage-collected. */
+  /** The reference a task used to pull the image. Only images with this field are garbage-collected. */
   pulledAs: z.string().optional(),
 });
 export type ImageRecord = z.infer<typeof ImageRecord>;
 
-/** The images by their ids. */
+/** Images, keyed by ID. */
 export const imageTable = new Table("image", ImageRecord);
 
-/** Returns the description of an image. */
+/** Converts an image record to its API representation. */
 export function imageView({
   id,
   names,
@@ -56,14 +56,14 @@ export function imageView({
   };
 }
 
-/** Whether a full name has a tag, and no digest. */
+/** Whether a fully qualified name has a tag rather than a digest. */
 export function isTag(name: string): boolean {
   return !name.includes("@");
 }
 
 const maxItems = 1024;
 
-/** Converts nanoseconds to seconds, from 1 s to a day. Zero and invalid values select the default. */
+/** Converts ns to seconds, clamped to between 1 s and a day. Zero or invalid values mean the default. */
 const Duration = z
   .number()
   .positive()
@@ -71,7 +71,7 @@ const Duration = z
   .optional()
   .catch(undefined);
 
-/** Reads the field `Healthcheck` of an image's configuration (github.com/moby/docker-image-spec). Never throws. */
+/** Parses an image config's `Healthcheck` field (github.com/moby/docker-image-spec). Never throws. */
 export const ImageHealth = z
   .object({
     Test: z.array(z.string()).max(maxItems).nullish(),
@@ -92,7 +92,7 @@ export const ImageHealth = z
   });
 
 const maxVolumes = 128;
-/** PATH_MAX. */
+/** Same as Linux's PATH_MAX. */
 const maxTextLength = 4096;
 
 const Text = z
@@ -110,7 +110,7 @@ const Keys = z
   .nullish()
   .transform((members) => Object.keys(members ?? {}));
 
-/** These appear in messages. */
+/** Restricted to safe characters because platform names appear in error messages. */
 const PlatformName = Text.pipe(z.string().regex(/^[\w./-]{0,32}$/));
 
 /** Images that run systemd declare /sys/fs/cgroup, so a reserved path is ignored rather than rejected. */
@@ -137,8 +137,8 @@ const Labels = z
   .refine((labels) => Object.keys(labels).length <= maxItems, `more than ${maxItems} labels`);
 
 /**
- * Reads an image's configuration (github.com/opencontainers/image-spec, config.md). Every list is bounded here, so the rest of the
- * daemon needs no limits of its own. Builders write null for an empty field.
+ * Parses an image config (github.com/opencontainers/image-spec, config.md). Every list is bounded here, so
+ * the rest of the daemon needs no limits of its own. Builders write null for empty fields.
  */
 export const ImageConfiguration = z.object({
   created: Text.transform((text) => Date.parse(text) || 0),
@@ -151,7 +151,7 @@ export const ImageConfiguration = z.object({
       z.object({
         User: Text,
         Env: Texts.transform((entries) => entries.filter((entry) => /^[^=]+=/.test(entry))),
-        Entrypoint: Texts.transform((words) => (words.join() === "" ? [] : words)), // [""] takes away that of the base image
+        Entrypoint: Texts.transform((words) => (words.join() === "" ? [] : words)), // [""] clears the inherited entrypoint
         Cmd: Texts,
         WorkingDir: Text.transform((path) => path && resolve("/", path)),
         StopSignal: Text,

@@ -30,25 +30,24 @@ import { Skopeo } from "./skopeo.ts";
 import { StoreChanges } from "./store-changes.ts";
 import { unpack } from "./unpack.ts";
 
-/** The images of a Docker Engine on this host. */
+/** Access to images in the local Docker Engine. */
 export interface LocalDocker {
-  /** Returns Docker's id of an image, and its names with a digest. Undefined if Docker lacks the image, or does not answer. */
+  /** Returns an image's ID and repo digests, or undefined if it is missing or Docker is unreachable. */
   find(name: string): Promise<{ readonly id: string; readonly digests: readonly string[] } | undefined>;
-  /** Returns an image as the archive of `docker save`. Throws ENGINE. */
+  /** Streams an image in `docker save` format. Throws ENGINE. */
   save(id: string, signal: AbortSignal): Promise<Readable>;
 }
 
-/** An image that weft pulled for a task, and that no container uses. */
+/** An image pulled for a task that no container currently uses. */
 export interface UnusedImage {
   readonly id: string;
-  /** Its canonical names, without duplicates. */
+  /** Canonical names, deduplicated. */
   readonly names: readonly string[];
   remove(): Promise<void>;
 }
 
-/** The parts of a daemon that {@link Images} uses. */
 export interface ImagesInit {
-  /** The controller's root folder. Its folder `run` is a tmpfs. */
+  /** The controller's root directory. Its `run` subdirectory is a tmpfs. */
   readonly root: string;
   readonly records: Pick<Store, "get" | "range" | "transact">;
   readonly config: RegistryConfig;
@@ -58,13 +57,16 @@ export interface ImagesInit {
   readonly jobs: Jobs;
 }
 
-/** The images of this host. An image exists from the commit of its record, and whatever a pull has left without one is removed. */
+/**
+ * Manages this host's images. An image exists once its record is committed; anything left behind by an
+ * uncommitted pull is cleaned up.
+ */
 export class Images implements ImageOperations {
   readonly #init: ImagesInit;
   readonly #store: LayerStore;
   readonly #registries: Registries;
   readonly #changes: StoreChanges;
-  /** The tasks of a service ask for their image at the same time, and one pull is enough. */
+  /** Deduplicates pulls, since a service's tasks all request the same image concurrently. */
   readonly #pulls = new KeyedLock();
 
   constructor(init: ImagesInit) {
@@ -88,17 +90,17 @@ export class Images implements ImageOperations {
     return this.#changes.restore();
   }
 
-  /** Ends all pulls. */
+  /** Aborts all in-flight pulls. */
   close(): Promise<void> {
     return this.#changes.close(new WeftError("ABORTED", "the daemon is shutting down"));
   }
 
-  /** Returns the image with a name or an id. Throws IMAGE_NOT_FOUND and INVALID_NAME. */
+  /** Finds an image by name or ID. Throws IMAGE_NOT_FOUND or INVALID_NAME. */
   find(reference: string): ImageRecord {
     return findImage(this.#init.records, reference);
   }
 
-  /** Returns the folders with an image's files, the top layer first. Throws IMAGE_NOT_FOUND. */
+  /** Returns an image's layer directories, top layer first. Throws IMAGE_NOT_FOUND. */
   layersOf(id: Id): readonly string[] {
     const image = imageTable.get(this.#init.records, id);
     if (image !== undefined) return image.layers.map((layer) => this.#store.filesOf(layer));
@@ -128,11 +130,14 @@ export class Images implements ImageOperations {
   }
 
   pullImage(request: ImagePull, signal: AbortSignal): AsyncIterable<PullProgress> {
-    parseImageName(request.Name); // a wrong name gets an error status
+    parseImageName(request.Name); // fail before streaming starts
     return progressOf((onStep) => this.pull(request, signal, onStep), this.#init.clock);
   }
 
-  /** Makes sure that the host has an image. Throws IMAGE_UNAVAILABLE, INVALID_NAME, RUNTIME_MISSING, and the reason of `signal`. */
+  /**
+   * Ensures that an image is present on this host. Throws IMAGE_UNAVAILABLE, INVALID_NAME, RUNTIME_MISSING,
+   * or the signal's abort reason.
+   */
   async pull(
     { Name, AuthConfig, IfMissing, isForTask }: ImagePull & { readonly isForTask?: true },
     signal: AbortSignal,
@@ -146,7 +151,8 @@ export class Images implements ImageOperations {
     return naming(`pull image ${Name}`, () =>
       this.#pulls.run(fullName(name), async () => {
         const image = own();
-        // Docker comes before the registry: a user who has built `app` does not mean a stranger's image. And the user may build it again.
+        // Check Docker before the registry: a user who built `app` locally doesn't want a public image of the
+        // same name. Check even if we have a copy, since the image may have been rebuilt.
         const asksDocker = IfMissing && (image === undefined || image.dockerId !== undefined);
         const dockerId = asksDocker ? (await docker.find(Name))?.id : undefined;
         if (dockerId !== undefined && dockerId !== image?.dockerId)
@@ -175,7 +181,7 @@ export class Images implements ImageOperations {
     );
   }
 
-  /** skopeo can ask Docker by itself, but Debian's skopeo speaks a version of the API that newer Engines refuse. */
+  /** skopeo can read from Docker directly, but Debian's build uses an API version newer Engines reject. */
   #copyFromDocker(
     name: ImageName,
     dockerId: string,
@@ -192,14 +198,17 @@ export class Images implements ImageOperations {
     });
   }
 
-  /** Returns the digest that a name has at its registry. Throws IMAGE_UNAVAILABLE, RUNTIME_MISSING, and the reason of `signal`. */
+  /**
+   * Resolves a name to its current digest in the registry. Throws IMAGE_UNAVAILABLE, RUNTIME_MISSING, or the
+   * signal's abort reason.
+   */
   digestOf(name: ImageName, login: AuthConfig | undefined, signal: AbortSignal): Promise<string> {
     return this.#registries.locate(name, login, signal, async (digest) => digest);
   }
 
   /**
-   * Whether a name without a registry means an image that was built or imported on this host. Docker Hub may have a stranger's image with
-   * the same name.
+   * Whether an unqualified name refers to an image that was built or imported on this host. Docker Hub may
+   * have an unrelated image with the same name.
    */
   async isHomemade(text: string): Promise<boolean> {
     const { registry, repository } = parseImageName(text);
@@ -209,7 +218,7 @@ export class Images implements ImageOperations {
       own !== undefined && own.dockerId === undefined
         ? own.names.filter((name) => !isTag(name))
         : (await this.#init.docker.find(text))?.digests;
-    // The image may have come from another registry, and have got this name later.
+    // The image may have been pulled from another registry and retagged.
     return (
       digests?.every((name) => !shortName(name).startsWith(`${shortName(`${registry}/${repository}`)}@`)) ===
       true
@@ -261,7 +270,7 @@ export class Images implements ImageOperations {
     );
   }
 
-  /** Returns the candidates for garbage collection. Removing one does nothing if it has been used or claimed since. */
+  /** Returns garbage collection candidates. `remove` skips an image that has since been used or claimed. */
   unusedTaskImages(): readonly UnusedImage[] {
     const { records, usersOf } = this.#init;
     const isUnused = (image?: ImageRecord) => image?.pulledAs !== undefined && usersOf(image.id).length === 0;
@@ -284,7 +293,7 @@ export class Images implements ImageOperations {
   }
 }
 
-/** Lets the errors of `work` begin with what has failed. */
+/** Runs `work` and prefixes its error messages with the operation that failed. */
 async function naming<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
@@ -294,14 +303,17 @@ async function naming<T>(what: string, work: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Returns the full name that a user wants to give an image. Only a registry can vouch for a digest. Throws INVALID_NAME. */
+/**
+ * Validates and fully qualifies a user-supplied tag. Digests are rejected because only a registry can assign
+ * them. Throws INVALID_NAME.
+ */
 function newTag(text: string): string {
   const name = parseImageName(text);
   if (name.digest === undefined) return fullName(name);
   throw new WeftError("INVALID_NAME", `invalid image name ${text}: it should have a tag, and no digest`);
 }
 
-/** Whether a name, or its repository, fits a pattern in which `*` stands for any text without a slash. */
+/** Whether a name or its repository matches a glob, where `*` matches anything but a slash. */
 function matches(name: string, pattern: string): boolean {
   const form = pattern.replaceAll(/[^\w*]/g, "\\$&").replaceAll("*", "[^/]*");
   return new RegExp(`^${form}([:@][^/]*)?$`).test(name);

@@ -1,4 +1,4 @@
-// The host's images. skopeo fetches and unpacks them, and weft keeps their names and frees their layers.
+// Local image store. skopeo fetches and unpacks images; weft tracks their names and deletes unused layers.
 // Start with images.ts.
 // May import: api, runtime, ports, kernel, store, core.
 

@@ -1,5 +1,6 @@
-// skopeo unpacks images into a store of the library containers/storage: a folder for each layer, ready for overlayfs. skopeo has no command
-// that tells these folders, or that removes the layers of a pull that has failed. So this one file knows the store's own format.
+// skopeo unpacks images into a containers/storage store, with one overlayfs-ready directory per layer. It has
+// no command to list those directories or to clean up after a failed pull, so this file (and only this file)
+// depends on the store's on-disk format.
 
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { readdir, readlink, rm } from "node:fs/promises";
@@ -13,7 +14,7 @@ const StoredImages = z.array(
   z.object({ id: IdText, names: z.array(z.string()).default([]), layer: IdText.optional() }),
 );
 
-/** skopeo needs the other fields too, when a later pull shares the layer. */
+/** Preserves unknown fields, which skopeo needs when a later pull reuses the layer. */
 const StoredLayer = z.looseObject({
   id: IdText,
   parent: IdText.optional(),
@@ -24,15 +25,15 @@ const StoredLayer = z.looseObject({
 /** An unpacked layer. */
 export interface Layer {
   readonly id: Id;
-  /** The digest of its uncompressed archive, which skopeo has computed. */
+  /** Digest of the uncompressed layer archive, as computed by skopeo. */
   readonly digest: string;
   readonly bytes: number;
 }
 
-/** The folder with the layers of all images. */
+/** On-disk store for all image layers. */
 export class LayerStore {
   readonly folder: string;
-  /** Exists from the beginning of a change to the end of its sweep. So a new daemon sees that an earlier one has left work. */
+  /** Exists from the start of a change until its sweep ends, so a restarted daemon knows to clean up. */
   readonly #scratch: string;
 
   constructor(folder: string) {
@@ -40,23 +41,23 @@ export class LayerStore {
     this.#scratch = join(folder, "scratch");
   }
 
-  /** Whether the store may have something that no image needs. */
+  /** Whether the store may contain data that no image references. */
   get needsSweep(): boolean {
     return existsSync(this.#scratch);
   }
 
-  /** Marks the beginning of a change. Returns a folder for temporary files, which the next sweep removes. */
+  /** Marks the start of a change. Returns a scratch directory, which the next sweep removes. */
   beginChange(): string {
     mkdirSync(this.#scratch, { recursive: true, mode: 0o700 });
     return this.#scratch;
   }
 
-  /** Returns the folder with a layer's files. */
+  /** Returns the directory that contains a layer's files. */
   filesOf(layer: Id): string {
     return join(this.folder, "overlay", layer, "diff");
   }
 
-  /** Returns the id and the layers of an image that skopeo has copied to this name, the top layer first. Throws IMAGE_UNAVAILABLE. */
+  /** Returns the ID and layers (top first) of the image skopeo stored as `name`. Throws IMAGE_UNAVAILABLE. */
   imageCalled(name: string): { readonly id: Id; readonly layers: readonly Layer[] } {
     const image = this.#read("overlay-images/images.json", StoredImages).find(({ names }) =>
       names.includes(name),
@@ -73,14 +74,14 @@ export class LayerStore {
   }
 
   /**
-   * Removes all layers but the `kept` ones. No skopeo may use the store meanwhile, nor after an error until a sweep has succeeded. The
-   * list of layers comes last, because it needs room on the disk.
+   * Removes all layers not in `kept`. skopeo must not use the store during a sweep, or after a failed sweep
+   * until another one succeeds. The layer index is rewritten last because that requires free disk space.
    */
   async sweep(kept: ReadonlySet<string>): Promise<void> {
     const at = (...path: string[]) => join(this.folder, ...path);
     const entries = (...path: string[]) => (existsSync(at(...path)) ? readdir(at(...path)) : []);
     const isWaste = (name: string) => /^\.?([0-9a-f]{64}|te?mp)/.test(name) && !kept.has(name.slice(0, 64));
-    // weft has its own records of the images. skopeo finds the layers that it can share without its records.
+    // weft keeps its own image records, and skopeo doesn't need this metadata to find reusable layers.
     await removeTree(at("overlay-images"));
     for (const name of await entries("scratch")) await removeTree(at("scratch", name));
     for (const folder of ["overlay", "overlay-layers"])

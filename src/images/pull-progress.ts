@@ -4,12 +4,15 @@ import type { PullProgress } from "../api/index.ts";
 import { type Clock, messageOf } from "../core/index.ts";
 import type { ImageRecord } from "./image-record.ts";
 
-/** Called when a pull begins a step. `downloads` is the folder in which the step's data arrives. */
+/** Called at the start of each pull step. `downloads` is the directory the step downloads into. */
 export type OnStep = (step: string, downloads?: string) => void;
 
 const reportEveryMs = 200;
 
-/** Runs a pull, and yields how far it is: at each step, and some times a second. The last item has the image or the error. */
+/**
+ * Runs a pull and yields progress at each step and several times per second. The last item carries the image
+ * ID or the error.
+ */
 export async function* progressOf(
   pull: (onStep: OnStep) => Promise<ImageRecord>,
   clock: Pick<Clock, "sleep">,
@@ -34,7 +37,7 @@ export async function* progressOf(
       if (next.Id !== undefined || next.Error !== undefined) return;
     }
     wake = new AbortController();
-    await clock.sleep(reportEveryMs, wake.signal).catch(() => {}); // there is news
+    await clock.sleep(reportEveryMs, wake.signal).catch(() => {}); // woken early
     const bytes = bytesIn(current.downloads);
     if (bytes <= current.bytes || news.length > 0) continue;
     current.bytes = bytes;
@@ -42,7 +45,7 @@ export async function* progressOf(
   }
 }
 
-/** skopeo shows its progress only on a terminal, but it keeps all downloads until the pull's end. */
+/** Measures progress on disk: skopeo only reports it to a TTY, but keeps all downloads until it's done. */
 function bytesIn(folder: string): number {
   try {
     const paths = readdirSync(folder, { recursive: true, encoding: "utf8" });
@@ -50,6 +53,6 @@ function bytesIn(folder: string): number {
       .map((path) => statSync(join(folder, path)))
       .reduce((sum, one) => sum + (one.isFile() ? one.size : 0), 0);
   } catch {
-    return 0; // the step has no downloads, or they have just been removed
+    return 0; // no downloads in this step, or they were just removed
   }
 }

@@ -14,24 +14,24 @@ import {
 import { findLogin, fullName, hub, type ImageName, registryOf } from "./registry/index.ts";
 import type { Skopeo } from "./skopeo.ts";
 
-/** The keys of the daemon's configuration that concern registries. */
+/** Registry settings from the daemon config. */
 export interface RegistryConfig {
   readonly "registry-mirrors": readonly string[];
   readonly "insecure-registries": readonly string[];
 }
 
-/** Where skopeo gets an image. */
+/** A location that skopeo can read an image from. */
 export interface ImageSource {
-  /** With its transport; see containers-transports(5). */
+  /** Includes the transport prefix; see containers-transports(5). */
   readonly reference: string;
-  /** The file on the host, if the reference names `confinedInput`. */
+  /** Host path of the archive, if the reference points to `confinedInput`. */
   readonly archive?: string;
-  /** Whether the registry may speak plain HTTP, or have any certificate. */
+  /** Allows plain HTTP and skips certificate verification. */
   readonly isInsecure?: boolean;
   readonly login?: AuthConfig | undefined;
 }
 
-/** What users should do about some of skopeo's messages. */
+/** Suggested fixes for common skopeo errors. */
 const remedies: readonly (readonly [RegExp, (registry: string) => string])[] = [
   [
     /unauthorized|authentication required|denied|invalid username/i,
@@ -45,17 +45,23 @@ const remedies: readonly (readonly [RegExp, (registry: string) => string])[] = [
   [/x509: /, (registry) => `copy the registry's CA to /etc/containers/certs.d/${registry}/ca.crt`],
 ];
 
-/** How long a registry may be silent after a short question, in ms. After 30 s without a connection, skopeo tries its own next mirror. */
+/**
+ * Inactivity timeout for small registry requests. It exceeds the 30 s connect timeout after which skopeo
+ * tries the next mirror in its own config.
+ */
 const answerWithinMs = 45_000;
-/** Fits the errors of a mirror that works, but lacks an image. Docker Hub's mirrors also refuse a name that Docker Hub lacks. */
+/**
+ * Matches errors from a healthy mirror that doesn't have the image. Docker Hub mirrors also return
+ * authorization errors for names that don't exist on Docker Hub.
+ */
 const lacksImage = /manifest unknown|name unknown|not found|denied|unauthorized/i;
 
-/** Asks registries and their mirrors. */
+/** Client for registries and their mirrors. */
 export class Registries {
   readonly #skopeo: Pick<Skopeo, "run">;
   readonly #config: RegistryConfig;
   readonly #jobs: Jobs;
-  /** By mirror. A pull may succeed without its mirror, so only the log and `weft doctor` can tell of a broken one. */
+  /** One job per mirror. Pulls fall back silently, so failures only surface in the log and `weft doctor`. */
   readonly #mirrorJobs = new Map<string, Job>();
 
   constructor(skopeo: Pick<Skopeo, "run">, config: RegistryConfig, jobs: Jobs) {
@@ -65,8 +71,9 @@ export class Registries {
   }
 
   /**
-   * Calls `use` with the digest that a name has now and the place of that image: first at each mirror, and then at the registry. Returns
-   * the first success. Throws the registry's error, which is IMAGE_UNAVAILABLE if skopeo has failed.
+   * Resolves a name and calls `use` with its current digest and source, trying each mirror and then the
+   * registry. Returns the first successful result. If all fail, throws the registry's error
+   * (IMAGE_UNAVAILABLE for a skopeo failure).
    */
   async locate<T>(
     name: ImageName,
@@ -93,7 +100,7 @@ export class Registries {
         job.succeed();
         return result;
       } catch (error) {
-        if (!isWeftError(error, "IMAGE_UNAVAILABLE")) throw error; // otherwise the next place may have the image
+        if (!isWeftError(error, "IMAGE_UNAVAILABLE")) throw error; // otherwise, try the next source
         ofMirrors.push(`mirror ${mirror}: ${reasonOf(error)}`);
         if (!lacksImage.test(error.message)) job.fail(new Error(reasonOf(error)));
       }
@@ -106,7 +113,7 @@ export class Registries {
     });
   }
 
-  /** Throws LOGIN_FAILED. */
+  /** Verifies credentials against the registry. Throws LOGIN_FAILED. */
   async checkAuth({ Registry, Username, Password }: AuthConfig, signal: AbortSignal): Promise<void> {
     const options = [
       ...tlsOptions("", this.#isInsecure(Registry)),
@@ -127,14 +134,14 @@ export class Registries {
     }
   }
 
-  /** A manifest may be a list with an image for each architecture. Its digest then suits every node. */
+  /** Hashes the top-level manifest, so the digest of a multi-arch image is valid on every node. */
   async #digestAt({ reference, isInsecure, login }: ImageSource, signal: AbortSignal): Promise<string> {
     const args = ["inspect", "--raw", ...tlsOptions("", isInsecure), reference];
     const manifest = await this.#skopeo.run({ args, login, patienceMs: answerWithinMs, signal });
     return `sha256:${createHash("sha256").update(manifest).digest("hex")}`;
   }
 
-  /** As with Docker, a registry on the host itself needs no TLS. */
+  /** As in Docker, a registry on localhost doesn't require TLS. */
   #isInsecure(registry: string): boolean {
     const host = registry.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
     const address = isIP(host) === 0 ? undefined : parseAddress(host);
@@ -147,12 +154,12 @@ export class Registries {
   }
 }
 
-/** Returns skopeo's options for a registry's TLS. Without any, the host's registries.conf decides. */
+/** Returns skopeo's TLS flags for a registry. With no flags, the host's registries.conf applies. */
 export function tlsOptions(prefix: "" | "src-", isInsecure = false): readonly string[] {
   return isInsecure ? [`--${prefix}tls-verify=false`] : [];
 }
 
-/** skopeo begins with what it was doing, and repeats the image's name there. */
+/** Strips the prefix of a skopeo error, which only repeats the operation and the image name. */
 function reasonOf(error: WeftError): string {
   return error.message.replace(/^(Error parsing image name|initializing source) \S+: /, "");
 }

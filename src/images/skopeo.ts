@@ -7,39 +7,39 @@ import type { AuthConfig } from "../api/index.ts";
 import { type Clock, WeftError } from "../core/index.ts";
 import { ConfinedProcess, findProgram, loggedMessage } from "../runtime/index.ts";
 
-/** One run of skopeo(1). */
+/** A single invocation of skopeo(1). */
 export interface SkopeoCall {
   readonly args: readonly string[];
   readonly login?: AuthConfig | undefined;
   readonly input?: string;
-  /** An archive on the host, which skopeo can read at `confinedInput`. */
+  /** Host path of an archive to expose to skopeo at `confinedInput`. */
   readonly archive?: string | undefined;
-  /** The only place on the host that skopeo can write to. Default: none. */
+  /** The only host location skopeo may write to. Default: none. */
   readonly writes?: "store" | { readonly directory: string };
-  /** Kills skopeo if it reads and writes next to nothing for this long, in ms. Default: five minutes. */
+  /** Kills skopeo if it does almost no I/O for this long. Default: five minutes. */
   readonly patienceMs?: number;
-  /** Kills skopeo. The call rejects with the signal's reason. */
+  /** Aborting kills skopeo and rejects the call with the abort reason. */
   readonly signal: AbortSignal;
 }
 
-/** The variable that names the settings of skopeo's store. It also marks the processes of this host's skopeo. */
+/** Env var that points skopeo at our storage config. Also identifies the skopeo processes we started. */
 const settingsVariable = "CONTAINERS_STORAGE_CONF";
 
-/** Some mirrors fetch a whole layer before they send its first byte. */
+/** Generous because some mirrors fetch an entire layer before sending the first byte. */
 const idleTimeoutMs = 300_000;
 
 const fileCapabilities = ["CHOWN", "DAC_OVERRIDE", "FOWNER"];
-/** skopeo unpacks each layer in a chroot of its own, and restores device files and overlayfs attributes there. */
+/** Needed because skopeo unpacks each layer in a chroot, restoring device nodes and overlayfs xattrs. */
 const storeCapabilities = [...fileCapabilities, "FSETID", "MKNOD", "SETFCAP", "SYS_ADMIN", "SYS_CHROOT"];
 
-/** Runs skopeo confined, with weft's own store. The host's policy, certificates and registries.conf(5) apply. */
+/** Runs a confined skopeo on weft's store, using the host's policy, CAs and registries.conf(5). */
 export class Skopeo {
   readonly #store: string;
   readonly #memory: string;
   readonly #settings: string;
   readonly #clock: Pick<Clock, "sleep">;
 
-  /** `memory` is a folder on a tmpfs, so that no login reaches a disk. */
+  /** `memory` must be on a tmpfs, so that credentials are never written to disk. */
   constructor(store: string, memory: string, clock: Pick<Clock, "sleep">) {
     this.#clock = clock;
     this.#store = store;
@@ -47,7 +47,7 @@ export class Skopeo {
     this.#settings = join(memory, "storage.conf");
   }
 
-  /** Returns skopeo's output. Throws RUNTIME_MISSING, and IMAGE_UNAVAILABLE with skopeo's words. */
+  /** Returns skopeo's stdout. Throws RUNTIME_MISSING, or IMAGE_UNAVAILABLE with skopeo's error message. */
   async run(call: SkopeoCall): Promise<Buffer> {
     const { login, input = "", patienceMs = idleTimeoutMs } = call;
     const over = new AbortController();
@@ -65,7 +65,7 @@ export class Skopeo {
       const child = skopeo.runtime;
       signal.addEventListener("abort", () => skopeo.kill(), { once: true });
       this.#watchProgress(skopeo, patienceMs, signal).catch((error: unknown) => over.abort(error));
-      child.stdin.on("error", () => {}).end(input); // the exit status tells why skopeo has not read its input
+      child.stdin.on("error", () => {}).end(input); // failures are reported through the exit code
       const [output, log, [status]] = await Promise.all([
         buffer(child.stdout),
         text(child.stderr),
@@ -85,7 +85,7 @@ export class Skopeo {
     const { SSL_CERT_FILE = "", SSL_CERT_DIR = "", CONTAINERS_REGISTRIES_CONF = "" } = process.env;
     const userSettings = [join(homedir(), ".config/containers"), CONTAINERS_REGISTRIES_CONF];
     const credentials = join(folder, "credentials");
-    // skopeo login saves the credentials that it has checked.
+    // `skopeo login` writes the credentials back after verifying them.
     const writable =
       writes === "store" ? [this.#store, join(this.#memory, "state")] : [writes?.directory ?? credentials];
     const confinement = {
@@ -104,7 +104,7 @@ export class Skopeo {
     return new ConfinedProcess(confinement, join(folder, "bundle"));
   }
 
-  /** Rejects with IMAGE_UNAVAILABLE when a process has made no progress for `patienceMs`, and when the signal fires. */
+  /** Rejects with IMAGE_UNAVAILABLE if skopeo stalls for `patienceMs`. Also rejects on abort. */
   async #watchProgress(skopeo: ConfinedProcess, patienceMs: number, signal: AbortSignal): Promise<never> {
     for (let idleLooks = 0, before = 0; idleLooks < looksPerPatience; ) {
       await this.#clock.sleep(patienceMs / looksPerPatience, signal);
@@ -116,11 +116,14 @@ export class Skopeo {
     throw new WeftError("IMAGE_UNAVAILABLE", `no data has arrived for ${patienceMs / 1000} s`);
   }
 
-  /** Kills the processes of skopeo that have outlived an earlier daemon, and waits for their end. They would go on writing to the store. */
+  /**
+   * Kills skopeo processes left over from a previous daemon and waits for them to exit, so that they can't
+   * keep writing to the store.
+   */
   async killOrphans(): Promise<void> {
     const isOrphan = (pid: string) =>
       /^\d+$/.test(pid) && environmentOf(pid).includes(`${settingsVariable}=${this.#settings}`);
-    // An orphan can start another process just before it dies.
+    // Repeat the scan, since an orphan may fork just before it is killed.
     for (let look = 0; look < mostLooks; look++) {
       const orphans = readdirSync("/proc").filter(isOrphan);
       if (orphans.length === 0) break;
@@ -130,19 +133,19 @@ export class Skopeo {
     rmSync(this.#memory, { recursive: true, force: true });
   }
 
-  /** Returns a new folder for one call, with its credentials. */
+  /** Creates a temporary directory holding the credentials for one call. */
   #prepare(login: AuthConfig | undefined): string {
     mkdirSync(join(this.#memory, "state"), { recursive: true, mode: 0o700 });
-    // containers-storage.conf(5). The host's own file may name another driver, or further stores.
+    // See containers-storage.conf(5). The host's config may select another driver or additional stores.
     const settings = [
       "[storage]",
       'driver = "overlay"',
       `graphroot = ${JSON.stringify(this.#store)}`,
       `runroot = ${JSON.stringify(join(this.#memory, "state"))}`,
       "[storage.options]",
-      'pull_options = { enable_partial_images = "false" }', // such a pull would not compute a layer's digest
+      'pull_options = { enable_partial_images = "false" }', // partial pulls don't compute layer digests
       "[storage.options.overlay]",
-      'skip_mount_home = "true"', // or skopeo would leave a mount on the host
+      'skip_mount_home = "true"', // otherwise skopeo leaks a host mount
     ];
     if (!readdirSync(this.#memory).includes("storage.conf"))
       writeFileSync(this.#settings, `${settings.join("\n")}\n`);
@@ -157,25 +160,25 @@ export class Skopeo {
   }
 }
 
-/** A process that hangs in the kernel must not keep the daemon from starting. */
+/** Bounds the wait, so that a process stuck in the kernel can't block daemon startup. */
 const mostLooks = 200;
 const lookAgainMs = 10;
 
-/** A registry can put a whole page into skopeo's message. The cause comes last. */
+/** skopeo errors can embed a whole page from the registry. Keep only the end, which has the cause. */
 const longestReason = 350;
 
 const looksPerPatience = 10;
-/** A Go program that waits still moves a few bytes between two looks, to wake its threads. */
+/** Even an idle Go process does a few bytes of I/O between polls to wake its threads. */
 const idleBytes = 256;
 
-/** Returns how many bytes a process has read and written, also on sockets and pipes (proc_pid_io(5)). */
+/** Returns the total bytes a process has read and written, including sockets and pipes (proc_pid_io(5)). */
 function bytesMovedBy(pid: number): number | undefined {
   try {
     const [, read, written] =
       /^rchar: (\d+)\nwchar: (\d+)/.exec(readFileSync(`/proc/${pid}/io`, "utf8")) ?? [];
     return Number(read) + Number(written);
   } catch {
-    return undefined; // the process has ended, or the kernel does not count
+    return undefined; // process exited, or I/O accounting is unavailable
   }
 }
 
@@ -183,7 +186,7 @@ function killProcess(pid: number): void {
   try {
     process.kill(pid, "SIGKILL");
   } catch {
-    // It has ended.
+    // The process already exited.
   }
 }
 
@@ -191,6 +194,6 @@ function environmentOf(pid: string): readonly string[] {
   try {
     return readFileSync(`/proc/${pid}/environ`, "utf8").split("\0");
   } catch {
-    return []; // the process has ended
+    return []; // the process exited
   }
 }

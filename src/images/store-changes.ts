@@ -7,19 +7,19 @@ import type { LayerStore } from "./layer-store.ts";
 import type { Skopeo } from "./skopeo.ts";
 import { type Unpacking, watchDisk } from "./unpack.ts";
 
-/** The input of {@link StoreChanges}. */
 export interface StoreChangesInit {
   readonly records: Pick<Store, "get" | "range" | "transact">;
   readonly store: LayerStore;
   readonly skopeo: Skopeo;
   readonly clock: Clock;
-  /** Fails while the store cannot be swept. */
+  /** Reports sweep failures. */
   readonly job: Job;
 }
 
 /**
- * Keeps the rule that the store has only the layers of recorded images. Changes run side by side, so that a slow registry holds up
- * nobody else. When the last one has ended, a sweep removes what they have left. Later changes wait for the sweep.
+ * Ensures that the store only keeps layers referenced by an image record. Changes run concurrently, so a slow
+ * registry doesn't block other pulls. When the last one finishes, a sweep removes anything left behind, and
+ * new changes wait for that sweep.
  */
 export class StoreChanges {
   readonly #init: StoreChangesInit;
@@ -32,7 +32,10 @@ export class StoreChanges {
     this.#init = init;
   }
 
-  /** Cleans up after an earlier daemon. A restored backup may also have records of images whose layers are gone. Never rejects. */
+  /**
+   * Cleans up after the previous daemon, and drops image records whose layers are missing (for example, after
+   * restoring a backup). Never rejects.
+   */
   async restore(): Promise<void> {
     const { records, store, skopeo } = this.#init;
     if (store.needsSweep) await skopeo.killOrphans();
@@ -45,7 +48,7 @@ export class StoreChanges {
     ).catch((error: unknown) => this.#init.job.fail(error));
   }
 
-  /** Runs `work`, which unpacks and records images. It is aborted if the disk gets full. */
+  /** Runs `work`, which unpacks and records images. Aborts it if the disk is nearly full. */
   add<T>(signal: AbortSignal, work: (unpacking: Unpacking) => Promise<T>): Promise<T> {
     return this.#change(async (folder) => {
       const over = new AbortController();
@@ -59,12 +62,12 @@ export class StoreChanges {
     });
   }
 
-  /** Runs `work`, which removes records of images. Their layers go with the next sweep. */
+  /** Runs `work`, which deletes image records. The next sweep removes their layers. */
   remove<T>(work: () => Promise<T>): Promise<T> {
     return this.#change(work);
   }
 
-  /** Aborts all changes, and waits for their sweep. */
+  /** Aborts all in-flight changes and waits for the final sweep. */
   async close(reason: Error): Promise<void> {
     this.#closing.abort(reason);
     await Promise.allSettled(this.#running);
@@ -78,7 +81,7 @@ export class StoreChanges {
 
   async #changeNow<T>(work: (scratch: string) => Promise<T>): Promise<T> {
     const scratch = await this.#lock.run("store", async () => {
-      await this.#sweepIfIdle(); // the last sweep may have failed half-way
+      await this.#sweepIfIdle(); // the previous sweep may have failed
       const folder = this.#init.store.beginChange();
       this.#changes++;
       return folder;

@@ -7,24 +7,24 @@ import type { LayerStore } from "./layer-store.ts";
 import { type ImageSource, tlsOptions } from "./registries.ts";
 import type { Skopeo } from "./skopeo.ts";
 
-/** What {@link unpack} works with. */
 export interface Unpacking {
   readonly skopeo: Skopeo;
   readonly store: LayerStore;
   readonly clock: Pick<Clock, "sleep">;
-  /** A folder for downloads. */
+  /** Scratch directory for downloads. */
   readonly scratch: string;
   readonly signal: AbortSignal;
 }
 
-/** The largest configuration of an image, in bytes. Each container's record has a part of it. */
+/** Maximum image config size. Part of the config is copied into every container record. */
 const largestConfiguration = 1024 * 1024;
-/** The options of one mount can name so many layers. Docker builds at most 127. */
+/** The number of layers that fit in the options of one mount. Docker builds at most 127. */
 const mostLayers = 160;
 
 /**
- * Lets skopeo copy an image into the store, and checks it. Returns its record without names. The layers stay only if the caller writes
- * the record before the next sweep. Throws IMAGE_UNAVAILABLE, RUNTIME_MISSING, and the reason of the signal.
+ * Copies an image into the store with skopeo, validates it, and returns a record with no names. The caller
+ * must commit the record before the next sweep, or the layers are deleted. Throws IMAGE_UNAVAILABLE,
+ * RUNTIME_MISSING, or the signal's abort reason.
  */
 export async function unpack(
   { skopeo, store, scratch, signal }: Unpacking,
@@ -48,7 +48,8 @@ export async function unpack(
   if (os !== "linux" && os !== "") throw unusable(`it is for ${os.slice(0, 20)}, and not for Linux`);
   if (layers.length === 0) throw unusable("it has no files");
   if (layers.length > mostLayers) throw unusable(`it has more than ${mostLayers} layers`);
-  // The id is the digest of the configuration. Without this check, a stranger's layers could come under the id of a trusted image.
+  // The image ID is only the digest of the config. Without this check, an attacker could supply arbitrary
+  // layers under a trusted image's ID.
   if (
     layers
       .map(({ digest }) => digest)
@@ -56,7 +57,7 @@ export async function unpack(
       .join() !== rootfs.diff_ids.join()
   )
     throw unusable("its layers do not have the digests that its configuration names");
-  await sys.syncFileSystem(store.folder); // after a power failure, a record must not name layers that have lost their data
+  await sys.syncFileSystem(store.folder); // flush the layers before the record is committed, in case of power loss
   const size = layers.reduce((sum, { bytes }) => sum + bytes, 0);
   return { id, names: [], created, size, architecture, config, layers: layers.map((layer) => layer.id) };
 }
@@ -81,11 +82,11 @@ function unusable(why: string): WeftError {
   return new WeftError("IMAGE_UNAVAILABLE", why);
 }
 
-/** What images leave of a disk: this many bytes and inodes, or a twentieth of a small disk. The records and the containers need them. */
+/** Disk space and inodes reserved for records and containers, capped at 5% on small disks. */
 const spare = { bytes: 256 * 1024 * 1024, inodes: 10_000, share: 1 / 20 } as const;
 const checkDiskEveryMs = 25;
 
-/** Rejects with IMAGE_UNAVAILABLE as soon as the store's disk is nearly full, and when the signal fires. */
+/** Rejects with IMAGE_UNAVAILABLE once the store's disk is nearly full. Also rejects on abort. */
 export async function watchDisk({ store, clock, signal }: Unpacking): Promise<never> {
   for (;;) {
     const { bavail, blocks, bsize, ffree, files } = statfsSync(store.folder);

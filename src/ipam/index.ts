@@ -1,4 +1,4 @@
-// Address pools and their addresses.
+// IP address management (IPAM): allocates subnets and addresses.
 // Start with ipam-driver.ts.
 // May import: plugins, store, core.
 

@@ -1,74 +1,73 @@
 import type { Family, InterfaceAddress, IpAddress, Prefix } from "../core/index.ts";
 
-/** A driver's id for a pool. Only the driver interprets it. It is stored in the network's record. */
+/** Opaque pool ID, assigned by the driver and stored in the network record. */
 export type PoolId = string;
 
-/** Options from the user or the controller. */
+/** Driver options set by the user or the controller. */
 export type IpamOptions = Readonly<Record<string, string>>;
 
-/** A driver's demands on its caller (GetCapabilities in Docker's IPAM plugin protocol). */
+/** What a driver requires of its caller (GetCapabilities in Docker's IPAM plugin protocol). */
 export interface IpamCapabilities {
-  /** Requests for an endpoint's address must carry its MAC address as {@link macAddressOption}. */
+  /** Endpoint address requests must include the MAC address in {@link macAddressOption}. */
   readonly requiresMacAddress: boolean;
-  /** The driver loses its state at a restart. Its pools and leases are requested again at each start. */
+  /** The driver doesn't persist its state, so pool and address requests are replayed on startup. */
   readonly requiresRequestReplay: boolean;
 }
 
-/** A driver's address spaces for networks of local and of global scope. */
+/** A driver's address spaces for local-scope and global-scope networks. */
 export interface AddressSpaces {
   readonly local: string;
   readonly global: string;
 }
 
-/** A request for a pool. */
 export interface PoolRequest {
   readonly addressSpace: string;
   /**
-   * A subnet in CIDR notation; host bits are cleared. `0.0.0.0/24` or `::/72` asks for any subnet of that size. Without
-   * a value the driver chooses subnet and size.
+   * A subnet in CIDR notation; host bits are cleared. `0.0.0.0/24` or `::/72` requests any subnet of that
+   * size. If omitted, the driver chooses both the subnet and its size.
    */
   readonly pool?: string;
-  /** The part of `pool` that addresses are chosen from. Requires `pool`. */
+  /** The range within `pool` to allocate addresses from. Requires `pool`. */
   readonly subPool?: string;
   readonly options: IpamOptions;
-  /** When the driver chooses the pool, it must not overlap these prefixes. Prefixes of the other family are ignored. */
+  /** Prefixes that a driver-chosen pool must not overlap. Those of the other address family are ignored. */
   readonly exclude: readonly Prefix[];
-  /** Like `exclude`. But if nothing else is free, the pool may be a part of one of these prefixes, the broadest first. */
+  /** A soft `exclude`: as a last resort, the pool may be carved out of these prefixes, broadest first. */
   readonly avoid?: readonly Prefix[];
   readonly family: Family;
 }
 
-/** A pool that a driver gave. */
+/** A pool allocated by a driver. */
 export interface PoolLease {
   readonly poolId: PoolId;
   readonly pool: Prefix;
-  /** Further answers of the driver, such as its choice of gateway under {@link gatewayOption}. */
+  /** Additional driver metadata, such as its chosen gateway under {@link gatewayOption}. */
   readonly data: Readonly<Record<string, string>>;
 }
 
-/** A request for an address from a pool. */
 export interface AddressRequest {
-  /** The wanted address; any address when not given. */
+  /** A specific address to allocate. If omitted, the driver picks one. */
   readonly address?: IpAddress;
   readonly options: IpamOptions;
 }
 
-/** An address that a driver gave. */
+/** An address allocated by a driver. */
 export interface AddressLease {
-  /** The address with the prefix length of the whole pool. Undefined when the driver gives no addresses (null). */
+  /** The address, with the whole pool's prefix length. Undefined if the driver (e.g. null) assigns none. */
   readonly address: InterfaceAddress | undefined;
   readonly data: Readonly<Record<string, string>>;
 }
 
 /**
- * A source of pools and addresses: the builtin driver, the null driver, or a plugin in another process. The methods are
- * those of Docker's IPAM plugin protocol. Every implementation must pass test/ipam/ipam-compliance.ts.
+ * Allocates pools and addresses. Implemented by the built-in driver, the null driver and out-of-process
+ * plugins. The methods mirror Docker's IPAM plugin protocol. Every implementation must pass
+ * test/ipam/ipam-compliance.ts.
  */
 export interface IpamDriver {
   readonly name: string;
   /**
-   * Finds the driver's process, if it has one of its own. weft calls this before it requests a pool or address, and only then
-   * reads the two members below. Throws DRIVER_NOT_FOUND and PLUGIN_UNREACHABLE.
+   * Connects to an out-of-process driver. Called before requesting a pool or address, and before reading
+   * `capabilities` or `defaultAddressSpaces`. Throws DRIVER_NOT_FOUND or PLUGIN_UNREACHABLE.
    */
   activate?(): Promise<void>;
   readonly capabilities: IpamCapabilities;
@@ -79,13 +78,13 @@ export interface IpamDriver {
   releasePool(poolId: PoolId, signal?: AbortSignal): Promise<void>;
   /** Throws INVALID_POOL, ADDRESS_OUT_OF_RANGE, ADDRESS_IN_USE or NO_AVAILABLE_ADDRESSES. */
   requestAddress(poolId: PoolId, request: AddressRequest, signal?: AbortSignal): Promise<AddressLease>;
-  /** Does nothing when the address is free. Throws INVALID_POOL or ADDRESS_OUT_OF_RANGE. */
+  /** Does nothing if the address is already free. Throws INVALID_POOL or ADDRESS_OUT_OF_RANGE. */
   releaseAddress(poolId: PoolId, address: IpAddress, signal?: AbortSignal): Promise<void>;
 }
 
 /**
- * The synchronous form of {@link IpamDriver}, for drivers in this process. No other request can run in the middle of an
- * allocation. {@link asIpamDriver} converts it to an {@link IpamDriver}.
+ * Synchronous version of {@link IpamDriver} for in-process drivers, so allocations can't interleave. Use
+ * {@link asIpamDriver} to adapt it.
  */
 export interface IpamAllocator {
   readonly name: string;
@@ -97,7 +96,7 @@ export interface IpamAllocator {
   releaseAddress(poolId: PoolId, address: IpAddress): void;
 }
 
-/** Wraps an allocator of this process as an {@link IpamDriver}. The abort signal is checked only before each call. */
+/** Adapts an allocator to {@link IpamDriver}. The abort signal is only checked before each call. */
 export function asIpamDriver(allocator: IpamAllocator): IpamDriver {
   return {
     name: allocator.name,
@@ -125,11 +124,11 @@ export function asIpamDriver(allocator: IpamAllocator): IpamDriver {
 /** Address option: the purpose of the address. The only known value is {@link gatewayOption}. */
 export const requestAddressTypeOption = "RequestAddressType";
 /**
- * In an address request, the value of {@link requestAddressTypeOption} for the network's gateway. In a pool's data, the
- * key of the gateway that the driver chose, in CIDR notation.
+ * The {@link requestAddressTypeOption} value that marks a gateway request. Also the pool data key under which
+ * a driver returns its chosen gateway, in CIDR notation.
  */
 export const gatewayOption = "com.docker.network.gateway";
 /** Address option: the endpoint's MAC address. */
 export const macAddressOption = "com.docker.network.endpoint.macaddress";
-/** Address option: `true` asks for the next free address after the last one given, instead of the lowest free one. */
+/** Address option: if `true`, allocate sequentially instead of reusing the lowest free address. */
 export const serialOption = "com.docker.network.ipam.serial";

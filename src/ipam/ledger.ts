@@ -22,15 +22,15 @@ import {
 import type { BuiltinAllocator } from "./builtin/builtin-allocator.ts";
 import type { IpamDriver, PoolId } from "./ipam-driver.ts";
 
-/** The store's entry for one leased address. */
+/** The stored record of an address lease. */
 const LeaseRecord = recordOf({
-  /** Id of the endpoint or network that holds the address. */
+  /** ID of the endpoint or network that owns the address. */
   owner: z.string(),
   kind: z.enum(["gateway", "aux", "endpoint"]),
 });
 export type LeaseRecord = z.infer<typeof LeaseRecord>;
 
-/** Identifies a lease. The store key is made from it. */
+/** The fields that identify a lease and make up its store key. */
 export interface LeaseName {
   /** Name of the IPAM driver. */
   readonly driver: string;
@@ -38,33 +38,33 @@ export interface LeaseName {
   readonly address: IpAddress;
 }
 
-/** A leased address, its holder and its purpose. */
+/** A leased address with its owner and purpose. */
 export interface Lease extends LeaseName, LeaseRecord {}
 
-/** An address that a network itself holds. It is recorded in the ledger and released with the pool. */
+/** An address owned by the network itself. It is recorded in the ledger and released with the pool. */
 const NetworkLease = recordOf({
   address: AddressText,
   kind: z.enum(["gateway", "aux"]),
 });
 export type NetworkLease = z.infer<typeof NetworkLease>;
 
-/** A pool that a network holds. It can be stored as JSON. {@link releaseNetwork} needs no other data. */
+/** A pool allocated to a network. JSON-serializable, with everything {@link releaseNetwork} needs. */
 export const AllocatedPool = recordOf({
   family: FamilyNumber,
   addressSpace: z.string(),
   poolId: z.string(),
   pool: PrefixText,
-  /** Undefined when the network has no gateway, or the driver gives no addresses. */
+  /** Undefined if the network has no gateway or the driver doesn't assign addresses. */
   gateway: InterfaceAddressText.optional(),
   auxAddresses: mapOf(InterfaceAddressText),
-  /** Further answers of the driver; see {@link PoolLease}. */
+  /** Additional driver metadata; see {@link PoolLease}. */
   data: mapOf(z.string()),
   /** Addresses to release with the pool. An auxiliary address outside the driver's range has no lease. */
   leases: arrayOf(NetworkLease),
 });
 export type AllocatedPool = z.infer<typeof AllocatedPool>;
 
-/** Returns the ledger's entries for the addresses that the network itself holds. `owner` is the network's id. */
+/** Returns ledger entries for a network's gateway and auxiliary addresses. `owner` is the network ID. */
 export function networkLeases(
   driver: string,
   owner: string,
@@ -73,14 +73,14 @@ export function networkLeases(
   return pools.flatMap(({ poolId, leases }) => leases.map((lease) => ({ driver, poolId, owner, ...lease })));
 }
 
-/** Returns the ledger's entries for an endpoint's addresses. `owner` is the endpoint's id. */
+/** Returns ledger entries for an endpoint's addresses. `owner` is the endpoint ID. */
 export function endpointLeases(
   driver: string,
   owner: string,
   addresses: readonly { readonly poolId: PoolId; readonly address: InterfaceAddress }[],
 ): readonly Lease[] {
   return addresses
-    .filter(({ poolId }) => poolId !== "") // addresses that the network driver chose have no lease
+    .filter(({ poolId }) => poolId !== "") // skip addresses assigned by the network driver
     .map(({ poolId, address }) => ({
       driver,
       poolId,
@@ -91,8 +91,8 @@ export function endpointLeases(
 }
 
 /**
- * Releases a network's addresses, then its pools. Continues after errors and throws them together at the end. The
- * caller must release the endpoints' addresses first.
+ * Releases a network's addresses, then its pools. Continues after errors and throws them together at the end.
+ * The caller must release the endpoints' addresses first.
  */
 export async function releaseNetwork(driver: IpamDriver, pools: readonly AllocatedPool[]): Promise<void> {
   const steps = pools.toReversed().flatMap(({ poolId, leases }) => [
@@ -107,12 +107,12 @@ export async function releaseNetwork(driver: IpamDriver, pools: readonly Allocat
 }
 
 /**
- * The most characters of a store key's segment. A longer segment is replaced by its hash, because a key has at most 500
- * bytes, while the pool ids of plugins can have any length.
+ * Maximum length of a store key segment. Longer segments are hashed, because keys are limited to 500 bytes
+ * and plugin pool IDs can be arbitrarily long.
  */
 const maxPartLength = 200;
 
-/** Returns the common prefix of a pool's lease keys: `ipam/DRIVER/POOL/`, with both names percent-encoded. */
+/** Returns the key prefix for a pool's leases: `ipam/DRIVER/POOL/`, with both parts percent-encoded. */
 export function leasePrefix(driver: string, poolId: PoolId): string {
   return `ipam/${keyPart(driver)}/${keyPart(poolId)}/`;
 }
@@ -123,8 +123,8 @@ export function leaseKey({ driver, poolId, address }: LeaseName): StoreKey {
 }
 
 /**
- * Records a lease. Writes nothing when it is already recorded, as when an endpoint joins a sandbox again. Throws
- * ADDRESS_IN_USE when another owner holds the address; the store then discards the whole transaction.
+ * Records a lease. Does nothing if it already exists, such as when an endpoint rejoins a sandbox. Throws
+ * ADDRESS_IN_USE if the address has a different owner, which aborts the transaction.
  */
 export function writeLease(transaction: Transaction, lease: Lease): void {
   const key = leaseKey(lease);
@@ -140,12 +140,12 @@ export function writeLease(transaction: Transaction, lease: Lease): void {
   transaction.put(key, record);
 }
 
-/** Removes the record of a lease. Returns false when there is none. */
+/** Deletes a lease record. Returns false if it doesn't exist. */
 export function eraseLease(transaction: Transaction, lease: LeaseName): boolean {
   return transaction.delete(leaseKey(lease));
 }
 
-/** Yields the leases of a pool in the order of their keys. Throws STORE for an invalid entry. */
+/** Yields a pool's leases in key order. Throws STORE for an invalid entry. */
 export function* leasesOf(reader: StoreReader, driver: string, poolId: PoolId): Iterable<Lease> {
   const prefix = leasePrefix(driver, poolId);
   for (const { key, value } of reader.range(prefix)) {
@@ -154,9 +154,8 @@ export function* leasesOf(reader: StoreReader, driver: string, poolId: PoolId): 
 }
 
 /**
- * Restores the state of a new builtin allocator from the store. Allocates the pools `poolIds`, which come from the
- * networks' records, and takes their leased addresses. Throws POOL_OVERLAP or ADDRESS_IN_USE when the store contradicts
- * itself, and STORE for an invalid entry.
+ * Rebuilds a fresh allocator's state by restoring `poolIds` (taken from the network records) and their stored
+ * leases. Throws POOL_OVERLAP or ADDRESS_IN_USE if the store is inconsistent, or STORE for an invalid entry.
  */
 export function restoreLeases(
   allocator: BuiltinAllocator,
@@ -180,7 +179,7 @@ function readAddress(key: StoreKey, prefix: string): IpAddress {
   }
 }
 
-/** Encodes `text` as a segment of a key: %XX for bytes other than letters, digits and `._:-`; a hash if too long. */
+/** Percent-encodes a key segment (except letters, digits and `._:-`), or hashes it if it is too long. */
 function keyPart(text: string): string {
   const part = text.replace(/[^\w.:-]/gu, percentEncoded);
   return part.length <= maxPartLength ? part : `%sha256-${createHash("sha256").update(text).digest("hex")}`;

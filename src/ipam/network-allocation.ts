@@ -28,30 +28,27 @@ import { type AllocatedPool, type NetworkLease, releaseNetwork } from "./ledger.
 import { isAnyOfSize, type PoolConfig } from "./network-config.ts";
 import { requestAddress } from "./request-address.ts";
 
-/** The most overlapping pools to accept from a driver before the request fails. */
+/** Give up after a driver returns this many overlapping pools. */
 const maxPoolAttempts = 256;
 
-/** The input of {@link allocateNetwork}. */
 export interface NetworkAllocationRequest {
   readonly addressSpace: string;
-  /** The network's IPAM options. The driver gets them with each pool request. */
+  /** The network's IPAM options, passed to the driver with each pool request. */
   readonly options: IpamOptions;
-  /**
-   * Prefixes in use on the host (subnets, name servers). A pool that the driver chooses must not overlap one.
-   */
+  /** Prefixes in use on the host (subnets, name servers), which a driver-chosen pool must not overlap. */
   readonly reserved: readonly Prefix[];
-  /** The destinations of the host's routes. A pool that the driver chooses must not cover one. */
+  /** Host route destinations. A driver-chosen pool must not fully contain any of them. */
   readonly routed?: readonly Prefix[];
   /** The result of parseNetworkConfig. */
   readonly pools: readonly PoolConfig[];
-  /** Families that get a gateway only if the user or the IPAM driver names one. */
+  /** Address families that only get a gateway if the user or the IPAM driver specifies one. */
   readonly skipGateway: readonly Family[];
 }
 
 /**
- * Requests all pools, gateways and auxiliary addresses of a network from `driver`. On an error, releases everything
- * that it got so far and throws the error. Requests the addresses that the user names first. Otherwise the driver could
- * choose one of them as the gateway.
+ * Allocates a network's pools, gateways and auxiliary addresses from `driver`, rolling everything back on
+ * failure. User-specified addresses are requested first, so that the driver can't pick one of them as the
+ * gateway.
  */
 export async function allocateNetwork(
   driver: IpamDriver,
@@ -97,12 +94,12 @@ interface Draft {
   readonly driver: IpamDriver;
   readonly config: PoolConfig;
   readonly lease: PoolLease;
-  /** Gets an entry for each address that the driver gives. */
+  /** Collects the addresses allocated so far. */
   readonly leases: NetworkLease[];
   readonly signal: AbortSignal | undefined;
 }
 
-/** Returns the gateway that the user named or that the driver returned with the pool, or undefined. */
+/** Returns the gateway specified by the user or returned by the driver with the pool, if any. */
 async function namedGateway(draft: Draft): Promise<InterfaceAddress | undefined> {
   const { config, lease, leases } = draft;
   const chosen = lease.data[gatewayOption];
@@ -115,7 +112,7 @@ async function namedGateway(draft: Draft): Promise<InterfaceAddress | undefined>
   return linkLocalRouter(draft, config.gateway) ?? (await takeGateway(draft, config.gateway));
 }
 
-/** Returns the address with its prefix length if it is link-local. It then belongs to no pool and needs no lease. */
+/** Returns `address` as a /64 if it is link-local and outside the pool, meaning it needs no lease. */
 function linkLocalRouter({ lease }: Pick<Draft, "lease">, address: IpAddress): InterfaceAddress | undefined {
   const isOutside = isLinkLocal(address) && !contains(lease.pool, address);
   return isOutside ? interfaceAddress(address, 64) : undefined;
@@ -171,7 +168,7 @@ async function takeAuxAddresses({
       await requestAddress(driver, lease, { address, options: {} }, signal);
       leases.push({ address, kind: "aux" });
     } catch (error) {
-      // The driver never gives out an address outside its range, so no lease is needed.
+      // The driver never allocates addresses outside its range, so no lease is needed.
       if (isWeftError(error, "ADDRESS_OUT_OF_RANGE")) continue;
       throw explained(`failed to allocate secondary ip address (${name}:${address})`, error);
     }
@@ -179,19 +176,18 @@ async function takeAuxAddresses({
   return Object.fromEntries(taken);
 }
 
-/** Adds the failed step to the message of `error`. Keeps the error's code. */
+/** Prefixes an error's message with the step that failed, preserving its code. */
 function explained(what: string, error: unknown): WeftError {
   const code = isWeftError(error) ? error.code : "INTERNAL";
   return new WeftError(code, `${what}: ${messageOf(error)}`, { cause: error });
 }
 
 /**
- * Requests one pool of a network. A local pool that the driver chooses must not overlap the prefixes in use on the
- * host.
+ * Requests one pool for a network. A driver-chosen local pool must not overlap prefixes in use on the host.
  *
- * The builtin driver avoids these prefixes itself. The plugin protocol cannot carry them, so a plugin is asked again
- * until its pool fits. The overlapping pools are released only then, because the plugin could return them again. Throws
- * INVALID_DRIVER_RESPONSE after {@link maxPoolAttempts} overlapping pools.
+ * The built-in driver avoids those prefixes itself, but the plugin protocol can't convey them, so we retry
+ * until the plugin returns a usable pool. Rejected pools are held until then, so that the plugin can't return
+ * them again. Throws INVALID_DRIVER_RESPONSE after {@link maxPoolAttempts} overlapping pools.
  */
 async function requestPool(
   driver: IpamDriver,
@@ -254,7 +250,7 @@ function isInUse(pool: Prefix, { reserved, routed = [] }: NetworkAllocationReque
   );
 }
 
-/** Runs `undo`, then throws `error`. Throws TEARDOWN with both errors when `undo` fails too. */
+/** Runs `undo` and rethrows `error`. If `undo` also fails, throws TEARDOWN with both errors. */
 async function rollBack(error: unknown, undo: () => Promise<void>): Promise<never> {
   try {
     await undo();

@@ -17,34 +17,34 @@ import {
 } from "../core/index.ts";
 import { mapOf, recordOf } from "../store/index.ts";
 
-/**
- * Names of the auxiliary addresses that sandboxes use as their default gateway instead of the network's gateway, as in
- * Docker.
- */
+/** Auxiliary address names that override the default gateway used by sandboxes, as in Docker. */
 export const defaultGatewayName = { 4: "DefaultGatewayIPv4", 6: "DefaultGatewayIPv6" } as const;
 
-/** One subnet of a network as the user writes it; an entry of Docker's `IPAM.Config`. */
+/** User-supplied configuration for one subnet, equivalent to an entry in Docker's `IPAM.Config`. */
 export const SubnetConfig = recordOf({
-  /** A subnet in CIDR notation, or `0.0.0.0/24` for any subnet of that size. Any subnet for `0.0.0.0/0`, `::/0`, or when not given. */
+  /**
+   * A subnet in CIDR notation. `0.0.0.0/24` requests any subnet of that size; `0.0.0.0/0`, `::/0` or no value
+   * requests any subnet.
+   */
   subnet: z.string().optional(),
-  /** The part of the subnet that addresses are chosen from, in CIDR notation. */
+  /** The range within the subnet to allocate addresses from, in CIDR notation. */
   ipRange: z.string().optional(),
-  /** An address of the subnet, or the link-local address of an IPv6 router. */
+  /** An address in the subnet, or the link-local address of an IPv6 router. */
   gateway: z.string().optional(),
-  /** Addresses that other machines already use, by name. The network never gives them to an endpoint. */
+  /** Named addresses already in use by other machines. They are never assigned to endpoints. */
   auxAddresses: mapOf(z.string()).optional(),
 });
 export type SubnetConfig = z.infer<typeof SubnetConfig>;
 
-/** A network's IPAM configuration as the user writes it. */
+/** A network's user-supplied IPAM configuration. */
 export interface NetworkIpamConfig {
   readonly enableIpv4: boolean;
   readonly enableIpv6: boolean;
-  /** Subnets of enabled families only. An enabled family without a subnet gets one that the driver chooses. */
+  /** Must belong to enabled address families. The driver picks a subnet for any enabled family with none. */
   readonly subnets: readonly SubnetConfig[];
 }
 
-/** The checked configuration of one pool. */
+/** Validated configuration for one pool. */
 export interface PoolConfig {
   readonly family: Family;
   /** Undefined when the driver chooses the subnet. */
@@ -55,8 +55,8 @@ export interface PoolConfig {
 }
 
 /**
- * Checks a network's IPAM configuration. Returns the pools to request, IPv4 first, with at least one per enabled
- * family. Throws INVALID_IPAM_CONFIG with all problems, one per line.
+ * Validates a network's IPAM configuration and returns the pools to request: IPv4 first, and at least one per
+ * enabled family. Throws INVALID_IPAM_CONFIG listing every problem, one per line.
  */
 export function parseNetworkConfig(config: NetworkIpamConfig): readonly PoolConfig[] {
   const problems: string[] = [];
@@ -82,7 +82,7 @@ function anyPool(family: Family): PoolConfig {
   return { family, subnet: undefined, ipRange: undefined, gateway: undefined, auxAddresses: {} };
 }
 
-/** Parses one subnet and adds its errors to `problems`. Returns undefined when there is no usable subnet. */
+/** Parses one subnet, appending errors to `problems`. Returns undefined if it is missing or unusable. */
 function parseSubnet(
   entry: SubnetConfig,
   families: readonly Family[],
@@ -158,11 +158,11 @@ function parseAuxAddresses(
     if (address !== undefined) addresses.push([name, address]);
     else if (text === "") problems.push(`invalid auxiliary address ${name}: invalid address`);
   }
-  // Object.fromEntries, because an assignment would not create the key __proto__.
+  // Use Object.fromEntries because plain assignment can't create a key named __proto__.
   return Object.fromEntries(addresses);
 }
 
-/** Like {@link parseMember}, but an IPv6 router may have a link-local address. Routers often advertise only that one. */
+/** Like {@link parseMember}, but allows IPv6 link-local addresses, often all that a router advertises. */
 function parseRouter(text: string, subnet: Prefix, what: string, problems: string[]): IpAddress | undefined {
   const address = readAddress(text);
   const isRouter = address !== undefined && familyOf(address) === 6 && isLinkLocal(address);
@@ -189,7 +189,7 @@ function checkOverlaps(pools: readonly PoolConfig[], problems: string[]): void {
   if (clash) problems.push("multiple overlapping subnet configuration is not supported");
 }
 
-/** Whether `subnet` asks for any subnet of a size, like `0.0.0.0/24`. Two equal ones ask for two subnets. */
+/** Whether `subnet` is a size-only request like `0.0.0.0/24`. Duplicates request separate subnets. */
 export function isAnyOfSize(subnet: Prefix): boolean {
   return lengthOf(subnet) > 0 && (subnet.startsWith("0.0.0.0/") || subnet.startsWith("::/"));
 }

@@ -11,13 +11,13 @@ import type {
 const nullSpace = "null";
 const poolIds: readonly PoolId[] = [`${nullSpace}/${defaultPrefix(4)}`, `${nullSpace}/${defaultPrefix(6)}`];
 
-/** IPAM driver for networks without their own addresses (host, none). Gives one pool per family, but no addresses. */
+/** IPAM driver for networks with no addressing (host, none). Returns a fixed pool and no addresses. */
 export class NullAllocator implements IpamAllocator {
   readonly name = "null";
   readonly capabilities = { requiresMacAddress: false, requiresRequestReplay: false };
   readonly defaultAddressSpaces = { local: nullSpace, global: nullSpace };
 
-  /** Returns the same pool every time. Throws INVALID_POOL when the caller names a pool. */
+  /** Returns the address family's fixed pool. Throws INVALID_POOL if a specific pool is requested. */
   requestPool({ addressSpace, pool = "", subPool = "", family }: PoolRequest): PoolLease {
     if (addressSpace !== nullSpace) throw unknownSpace(addressSpace);
     if (pool !== "") {

@@ -2,8 +2,9 @@ import { addressPart, contains, type InterfaceAddress, WeftError } from "../core
 import type { AddressRequest, IpamDriver, PoolLease } from "./ipam-driver.ts";
 
 /**
- * Requests an address of a pool. Returns undefined if the driver gives no addresses. Throws the driver's errors, and
- * INVALID_DRIVER_RESPONSE for an address that was not asked for or is outside the pool. The driver gets such an address back.
+ * Requests an address from a pool. Returns undefined if the driver doesn't assign addresses. If the result is
+ * outside the pool or isn't the requested address, releases it and throws INVALID_DRIVER_RESPONSE. Driver errors are
+ * propagated.
  */
 export async function requestAddress(
   driver: IpamDriver,
@@ -15,7 +16,7 @@ export async function requestAddress(
   if (address === undefined) return undefined;
   const given = addressPart(address);
   if (contains(pool, given) && (request.address === undefined || request.address === given)) return address;
-  await driver.releaseAddress(poolId, given).catch(() => {}); // the driver may not even know it
+  await driver.releaseAddress(poolId, given).catch(() => {}); // best effort
   throw new WeftError(
     "INVALID_DRIVER_RESPONSE",
     `IPAM driver ${driver.name} gave address ${address}, where it should be ${request.address ?? "one"} of pool ${pool}`,

@@ -2,8 +2,9 @@ import { existsSync, fstatSync, type Stats } from "node:fs";
 import * as sys from "./syscalls.ts";
 
 /**
- * Lets a container's bind mount at `target` show the socket that is at `source` now, if it still shows an earlier one. The new mount is read-only.
- * `pid` is a process of the container. Does nothing if that has ended. Throws KernelError.
+ * Refreshes a container's stale socket bind mount at `target` so that it points to the current socket at
+ * `source`. The new mount is read-only. `pid` is any process in the container; if it has exited, this does
+ * nothing. Throws KernelError.
  */
 export function renewBindMount(pid: number, source: string, target: string): void {
   const descriptors: number[] = [];
@@ -17,7 +18,7 @@ export function renewBindMount(pid: number, source: string, target: string): voi
     const current = fstatSync(kept(sys.openInRoot(root, target, sys.O_PATH)));
     const copy = kept(sys.cloneMount(source));
     if (isSameFile(current, fstatSync(copy))) return;
-    // The container can let `target` lead to a mount that hides a file of the host. So weft unmounts only a socket.
+    // Only unmount sockets: the container could redirect `target` to a mount that masks a host file.
     if (!current.isSocket()) return;
     inMountNamespace(namespace, () => {
       sys.umount(target, sys.MNT_DETACH | sys.UMOUNT_NOFOLLOW);
@@ -35,12 +36,12 @@ function isSameFile(a: Stats, b: Stats): boolean {
   return a.dev === b.dev && a.ino === b.ino;
 }
 
-/** Runs `work` with the calling thread in another mount namespace. There, no path leads out of the namespace's root. */
+/** Runs `work` with the calling thread in another mount namespace, where paths can't escape the root. */
 function inMountNamespace(namespace: number, work: () => void): void {
   const cwd = process.cwd();
   const own = sys.open("/proc/thread-self/ns/mnt", sys.O_RDONLY);
   try {
-    sys.unshare(sys.CLONE_FS); // a thread cannot enter while it shares its root with other threads
+    sys.unshare(sys.CLONE_FS); // setns fails while the root is shared with other threads
     sys.setns(namespace, sys.CLONE_NEWNS, "a container's mount namespace");
     try {
       work();
@@ -58,6 +59,6 @@ function returnTo(own: number): void {
     sys.setns(own, sys.CLONE_NEWNS, "own mount namespace");
   } catch (error) {
     process.stderr.write(`weft: cannot return to the own mount namespace: ${String(error)}\n`);
-    process.abort(); // it would go on with a container's files
+    process.abort(); // unsafe to run on a container's files
   }
 }

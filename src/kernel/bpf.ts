@@ -1,20 +1,14 @@
 /**
- * Opcodes of classic BPF (include/uapi/linux/bpf_common.h). `loadWord` and `loadByte` read 32 or 8 bits at offset `k`:
- * of a packet in network byte order, of struct seccomp_data in the machine's own. `jumpIfEqual` compares the loaded
- * value with `k`. `return` ends the program with the result `k`.
+ * Classic BPF opcodes (include/uapi/linux/bpf_common.h). `loadWord` and `loadByte` read 32 or 8 bits at
+ * offset `k`, in network byte order for packets and host byte order for struct seccomp_data. `jumpIfEqual`
+ * compares the loaded value with `k`. `return` exits with result `k`.
  */
 export const bpf = { loadWord: 0x20, loadByte: 0x30, jumpIfEqual: 0x15, return: 0x06 } as const;
 
-/**
- * One instruction: its opcode, how many instructions to skip if the comparison is true and if it is false, and the
- * 32-bit operand `k`.
- */
+/** A BPF instruction: opcode, jump offsets for the true and false cases, and the 32-bit operand `k`. */
 export type BpfInstruction = readonly [code: number, ifTrue: number, ifFalse: number, k: number];
 
-/**
- * Encodes a program as an array of struct sock_filter (include/uapi/linux/filter.h), for socket filters and for
- * seccomp.
- */
+/** Encodes a socket or seccomp filter as a struct sock_filter array (include/uapi/linux/filter.h). */
 export function encodeBpf(program: readonly BpfInstruction[]): Buffer {
   const bytes = Buffer.alloc(8 * program.length);
   for (const [i, [code, ifTrue, ifFalse, k]] of program.entries()) {

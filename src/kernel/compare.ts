@@ -5,23 +5,23 @@ import type { TableDefinition } from "./netlink/nftables/index.ts";
 import type { KernelObject, LinkObject, LinkSpec } from "./objects.ts";
 
 /**
- * How to change an object that was found into the wanted one:
+ * What it takes to bring an existing object to its desired state:
  *
- * - `none`: nothing differs.
- * - `in-place`: the object can be changed.
- * - `rebuild`: one step replaces the object. Objects inside it are lost.
- * - `recreate`: the object has to be deleted and created again.
+ * - `none`: it already matches.
+ * - `in-place`: it can be updated in place.
+ * - `rebuild`: it is replaced in a single step, losing any objects it contains.
+ * - `recreate`: it must be deleted and created again.
  */
 export type Difference = "none" | "in-place" | "rebuild" | "recreate";
 
-/** Compares two objects with the same identity. A property that `wanted` leaves undefined may have any value. */
+/** Compares two objects with the same identity. Properties left undefined in `wanted` match any value. */
 export function compare(wanted: KernelObject, found: KernelObject): Difference {
   if (wanted.kind === "link" && found.kind === "link") return compareLinks(wanted, found);
   if (wanted.kind === "nft-element" && found.kind === "nft-element") {
     if (deepEqual(wanted.element, found.element) || deepEqual(normalValueOf(wanted), normalValueOf(found)))
       return "none";
-    // A service changes in many namespaces at once. Its elements must not be missing between all deletions and all creations.
-    // A container would be open while it lacks its element of the policies.
+    // Update these in place, so that they don't go missing between the delete and create phases. A service
+    // change spans many namespaces, and a container is unprotected without its policy element.
     return [serviceTableName, boundTableName, exposedTableName, policyTableName].includes(wanted.table)
       ? "in-place"
       : "recreate";
@@ -52,8 +52,8 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
 
 function compareLinks(wanted: LinkObject, found: LinkObject): Difference {
   if (wanted.handedOver === true) return "none";
-  // An adopted or moved link only has to have the right name; its type does not matter. The former name of a moved link
-  // is not always known: when it is read from the kernel, the link looks like an adopted one.
+  // Adopted and moved links only need the right name, regardless of type. A moved link's original name isn't
+  // always known, because it looks like an adopted link when read back from the kernel.
   if (wanted.spec.type === "moved" && found.spec.type === "moved")
     return wanted.spec.from === found.spec.from ? "none" : "recreate";
   if (wanted.spec.type === "adopted" || wanted.spec.type === "moved") return "none";
@@ -75,8 +75,8 @@ function compareLinks(wanted: LinkObject, found: LinkObject): Difference {
 }
 
 /**
- * Compares the settings of two links of the same type. The mode of a link on a parent can be changed in place, except
- * from or to passthru, which allows no other macvlan on the parent.
+ * Compares two link specs of the same type. The macvlan or ipvlan mode can be changed in place, except to or
+ * from passthru, which requires exclusive use of the parent.
  */
 function compareSpecs(wanted: LinkSpec, found: LinkSpec): Difference {
   if (deepEqual(wanted, found)) return "none";
@@ -95,12 +95,12 @@ function sameIfWanted<T>(wanted: T | undefined, found: T | undefined): boolean {
 }
 
 /**
- * Compares two tables. A table may have `kept` chains, which users fill with rules of their own. For such a table,
- * these parts are not compared:
+ * Compares two tables. If the table has `kept` chains, which hold user-managed rules, the following are
+ * ignored:
  *
- * - the rules in kept chains;
- * - sets and chains that weft did not define, because the users' rules may need them;
- * - the table's comment, because the kernel cannot change the comment of an existing table.
+ * - the rules in those chains;
+ * - sets and chains that weft did not define, because user rules may depend on them;
+ * - the table comment, which the kernel can't change on an existing table.
  */
 function sameTable(wanted: TableDefinition, found: TableDefinition): boolean {
   if (deepEqual(wanted, found)) return true;
@@ -108,10 +108,7 @@ function sameTable(wanted: TableDefinition, found: TableDefinition): boolean {
   return isShared && deepEqual(ownPart(wanted, wanted), ownPart(found, wanted));
 }
 
-/**
- * Returns the part of a table that is compared. It includes unknown base chains, because packets pass through them
- * without a jump.
- */
+/** Returns the part of a table to compare. Includes unknown base chains, since they see traffic directly. */
 function ownPart({ family, table, flags, sets, chains }: TableDefinition, wanted: TableDefinition) {
   const named = Object.entries(sets).filter(([set]) => wanted.sets[set] !== undefined);
   const judged = Object.entries(chains).filter(

@@ -1,7 +1,7 @@
 import { errnoName } from "./kernel-error.ts";
 import * as sys from "./syscalls.ts";
 
-/** TCP_INFO, and the places in struct tcp_info (include/uapi/linux/tcp.h). */
+/** The TCP_INFO option and field offsets in struct tcp_info (include/uapi/linux/tcp.h). */
 const tcpInfo = {
   option: 11,
   bytes: 32,
@@ -12,8 +12,8 @@ const tcpInfo = {
 } as const;
 
 /**
- * Returns how far a TCP socket is that has begun to connect: `pending`, `connected`, `closed` if the server has accepted it and has
- * reset it since, or the name of an errno. The kernel tells an error only once. Throws KernelError.
+ * Returns the state of a non-blocking TCP connect: `pending`, `connected`, `closed` (accepted and then reset
+ * by the server), or an errno name. The kernel reports each error only once. Throws KernelError.
  */
 export function connectionState(fd: number): "pending" | "connected" | "closed" | `E${string}` {
   if (infoOf(fd)[tcpInfo.state] === tcpInfo.synSent) return "pending";
@@ -23,7 +23,7 @@ export function connectionState(fd: number): "pending" | "connected" | "closed" 
   return name === "ECONNRESET" || name === "EPIPE" ? "closed" : `E${name.slice(1)}`;
 }
 
-/** Returns the most bytes in one segment of a connection, and how many segments wait for their acknowledgement. Throws KernelError. */
+/** Returns a connection's MSS and its number of unacknowledged segments. Throws KernelError. */
 export function segmentsOf(fd: number): { readonly mostBytes: number; readonly unacknowledged: number } {
   const info = infoOf(fd);
   return {

@@ -7,13 +7,13 @@ export interface Ipv4Peer {
   readonly port: number;
 }
 
-/** Sizes of a {@link DatagramBatch}. */
+/** Buffer sizes for a {@link DatagramBatch}. */
 export interface DatagramBatchInit {
-  /** Maximum number of datagrams that one system call receives. */
+  /** Maximum number of datagrams received per system call. */
   readonly slots: number;
-  /** Bytes kept of each datagram. The rest of a longer datagram is discarded, as recvmsg(2) does. */
+  /** Maximum datagram size. Longer datagrams are truncated, as with recvmsg(2). */
   readonly maxBytes: number;
-  /** Room for all queued replies together, in bytes. A longer reply cannot be sent. */
+  /** Size of the buffer shared by all queued replies. A reply larger than this is dropped. */
   readonly replyBytes: number;
 }
 
@@ -21,16 +21,16 @@ export interface DatagramBatchInit {
 const sockaddrBytes = 16;
 
 /**
- * Receives many datagrams of an IPv4 UDP socket with one system call, and sends many replies with another (recvmmsg(2),
- * sendmmsg(2)). The structs for the kernel are laid out once. A datagram then costs no system call of its own, and no
- * allocation except for its copy.
+ * Batched I/O for IPv4 UDP sockets using recvmmsg(2) and sendmmsg(2). The kernel structs are set up once, so
+ * there is no per-datagram system call, and the only allocation is the payload copy.
  *
- * Several sockets can share a batch. Receive, reply and flush for one socket before you call `receive` for the next.
+ * Sockets can share a batch, but you must receive, reply and flush on one socket before calling `receive` on
+ * the next.
  */
 export class DatagramBatch {
   readonly #slots: number;
   readonly #maxBytes: number;
-  // The kernel gets the addresses of these buffers, so they have to live as long as the batch.
+  // We pass raw pointers into these buffers to the kernel, so they must live as long as the batch.
   readonly #bytes: Buffer;
   readonly #replies: Buffer;
   readonly #repliesAddress: number;
@@ -59,8 +59,8 @@ export class DatagramBatch {
   }
 
   /**
-   * Receives up to `limit` waiting datagrams and returns their number. They replace the datagrams received before. Does
-   * not wait. Throws KernelError.
+   * Receives up to `limit` datagrams without blocking and returns the count. Overwrites the previous batch.
+   * Throws KernelError.
    */
   receive(fd: number, limit: number): number {
     return sys.recvmmsgNow(fd, this.#received.from(0), Math.min(limit, this.#slots));
@@ -83,7 +83,7 @@ export class DatagramBatch {
   }
 
   /**
-   * Stores the sender of a datagram that was received in another way, and returns the slot to reply to. The slot is
+   * Registers the sender of a datagram received outside the batch and returns a slot to reply to. The slot is
    * valid until the next call.
    */
   place({ address, port }: Ipv4Peer): number {
@@ -104,10 +104,7 @@ export class DatagramBatch {
     return this.#slots;
   }
 
-  /**
-   * Queues a copy of `reply` for the sender of the datagram in `slot`. If the queue is full, sends the queued replies
-   * first.
-   */
+  /** Queues a copy of `reply` for the sender in `slot`, flushing the queue first if it is full. */
   reply(fd: number, slot: number, reply: Uint8Array): void {
     const full = this.#queuedCount > this.#slots;
     if (full || this.#queuedBytes + reply.length > this.#replies.length) this.#send(fd);
@@ -122,9 +119,7 @@ export class DatagramBatch {
     this.#queuedBytes += reply.length;
   }
 
-  /**
-   * Sends the queued replies. Returns how many replies since the last flush could not be sent. Those replies are lost.
-   */
+  /** Sends the queued replies. Returns the number of replies dropped since the last flush. */
   flush(fd: number): number {
     this.#send(fd);
     const refused = this.#refused;
@@ -135,7 +130,7 @@ export class DatagramBatch {
   #send(fd: number): void {
     for (let done = 0; done < this.#queuedCount; ) {
       const sent = sys.sendmmsgNow(fd, this.#queued.from(done), this.#queuedCount - done);
-      if (sent === 0) this.#refused++; // the kernel refused the first datagram, but may take the others
+      if (sent === 0) this.#refused++; // skip the rejected datagram and try the rest
       done += Math.max(sent, 1);
     }
     this.#queuedCount = 0;
@@ -143,15 +138,13 @@ export class DatagramBatch {
   }
 }
 
-/**
- * Sizes of struct mmsghdr and struct iovec, and positions of their members, in words of {@link sys.pointerBytes} bytes.
- */
+/** Sizes and field offsets of struct mmsghdr and struct iovec, in pointer-sized words. */
 const header = { words: 8, name: 0, nameLength: 1, vector: 2, vectorCount: 3, received: 7 };
 const vector = { words: 2, base: 0, length: 1 };
-/** Number of 32-bit parts in a word. */
+/** Number of 32-bit units per word. */
 const parts = sys.pointerBytes / 4;
 
-/** An array of struct mmsghdr. Each element has one piece of data (struct iovec) and an address in `sockaddrs`. */
+/** An array of struct mmsghdr. Each element has a single iovec and an address in `sockaddrs`. */
 class Headers {
   readonly #sockaddrs: number;
   readonly #headers: Uint32Array;
@@ -160,7 +153,7 @@ class Headers {
 
   constructor(count: number, sockaddrs: number) {
     this.#sockaddrs = sockaddrs;
-    // Each array needs an ArrayBuffer of its own: the garbage collector may move a small array without one.
+    // Use explicit ArrayBuffers; otherwise the garbage collector may move a small typed array.
     this.#headers = new Uint32Array(new ArrayBuffer(count * header.words * sys.pointerBytes));
     this.#vectors = new Uint32Array(new ArrayBuffer(count * vector.words * sys.pointerBytes));
     this.#bytes = Buffer.from(this.#headers.buffer);
@@ -173,7 +166,7 @@ class Headers {
     }
   }
 
-  /** Returns the array from the element `index` on, for a system call. */
+  /** Returns a view of the array starting at element `index`, to pass to a system call. */
   from(index: number): Buffer {
     const start = index * header.words * sys.pointerBytes;
     return start === 0 ? this.#bytes : this.#bytes.subarray(start);

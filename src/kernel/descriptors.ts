@@ -11,40 +11,40 @@ import { inNetnsAt } from "./netns.ts";
 import * as sys from "./syscalls.ts";
 
 /**
- * Opens and locks a file. The lock lasts until the returned descriptor is closed. Throws KernelError, EWOULDBLOCK when
- * another process has the lock.
+ * Opens and locks a file. The lock is held until the returned descriptor is closed. Throws KernelError
+ * (EWOULDBLOCK if another process holds the lock).
  */
 export function lockFile(path: string): number {
   return openLocked(path, sys.O_RDWR | sys.O_CREAT);
 }
 
 /**
- * A file that exists once for each network namespace. Only root can open it (mode 0600), so nobody else can lock it.
- * Each mount of /proc with a PID namespace of its own has another copy, whose lock is independent.
+ * A per-network-namespace file that only root can open (mode 0600), so unprivileged users can't lock it. A
+ * /proc mount in a different PID namespace has its own copy with an independent lock.
  */
 const fileOfNetns = "/proc/sys/net/ipv4/tcp_fastopen_key";
 
 /**
- * Locks a network namespace against other callers of this function. The lock lasts until the returned descriptor is
- * closed. Throws KernelError, EWOULDBLOCK when another process has the lock.
+ * Takes an advisory lock on a network namespace, held until the returned descriptor is closed. Throws
+ * KernelError (EWOULDBLOCK if another process holds the lock).
  */
 export function lockNetns(netnsPath: string): number {
   return inNetnsAt(netnsPath, () => openLocked(fileOfNetns, sys.O_RDONLY));
 }
 
-/** Returns the pid of the process that has locked the namespace by {@link lockNetns}. Undefined if there is none. */
+/** Returns the PID of the process holding the {@link lockNetns} lock, if any. */
 export function netnsLockHolder(netnsPath: string): number | undefined {
   return inNetnsAt(netnsPath, () => lockHolder(fileOfNetns));
 }
 
 /**
- * Returns the pid of the process that has locked a file by {@link lockFile}. Undefined if no process has locked
- * the file, or if the process is in another PID namespace.
+ * Returns the PID of the process holding the {@link lockFile} lock, or undefined if the file is unlocked or
+ * the process is in another PID namespace.
  */
 export function lockHolder(path: string): number | undefined {
   const file = statSync(path, { throwIfNoEntry: false });
   if (file === undefined) return undefined;
-  // A line is "1: FLOCK  ADVISORY  WRITE PID MAJOR:MINOR:INODE START END", see proc_locks(5).
+  // Line format: "1: FLOCK ADVISORY WRITE PID MAJOR:MINOR:INODE START END"; see proc_locks(5).
   return readFileSync("/proc/locks", "utf8")
     .split("\n")
     .filter((line) => line.includes(" FLOCK ") && line.includes(`:${file.ino} `))
@@ -53,8 +53,8 @@ export function lockHolder(path: string): number | undefined {
 }
 
 /**
- * Whether a process has a file open. The inode number alone can be that of a file on another file system, and the device
- * in /proc/locks is not always that of stat(2), for example on btrfs.
+ * Whether a process has a file open. /proc/locks alone isn't enough: inode numbers are only unique per file
+ * system, and its device numbers don't always match stat(2), for example on btrfs.
  */
 function hasOpen(pid: number, { dev, ino }: Stats): boolean {
   const folder = `/proc/${pid}/fd`;
@@ -64,7 +64,7 @@ function hasOpen(pid: number, { dev, ino }: Stats): boolean {
       return found?.dev === dev && found.ino === ino;
     });
   } catch {
-    return false; // the process has ended
+    return false; // the process exited
   }
 }
 
@@ -79,21 +79,21 @@ function openLocked(path: string, flags: number): number {
   }
 }
 
-/** Writes the pid of the lock's holder into the lock file. */
+/** Writes the lock holder's PID to the lock file. */
 export function writeLock(fd: number, pid: number): void {
   ftruncateSync(fd, 0);
   writeSync(fd, `${pid}\n`, 0);
 }
 
-/** Closes a descriptor that a function of this folder returned. Throws KernelError. */
+/** Closes a file descriptor returned by the kernel module. Throws KernelError. */
 export function closeFd(fd: number): void {
   sys.close(fd);
 }
 
 /**
- * Sets close-on-exec on this process's descriptors of files below `folder`, an absolute path, so that the programs it
- * starts do not inherit them. This is for files that a library opened without O_CLOEXEC, as LMDB opens its data file
- * (lmdb.h, mdb_env_get_fd). Needs /proc. Throws KernelError.
+ * Sets close-on-exec on every open file under `folder` (an absolute path), so that child processes don't
+ * inherit them. Needed for files that a library opens without O_CLOEXEC, such as LMDB's data file (lmdb.h,
+ * mdb_env_get_fd). Requires /proc. Throws KernelError.
  */
 export function closeOnExecBelow(folder: string): void {
   for (const name of readdirSync("/proc/self/fd")) {
@@ -101,7 +101,7 @@ export function closeOnExecBelow(folder: string): void {
   }
 }
 
-/** Returns undefined for the descriptor that was used to list the folder: it is closed by now. */
+/** Returns a descriptor's path, or undefined if it is closed, like the one used to list /proc/self/fd. */
 function targetOf(name: string): string | undefined {
   try {
     return readlinkSync(`/proc/self/fd/${name}`);

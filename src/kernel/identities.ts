@@ -13,29 +13,26 @@ import {
 } from "./objects.ts";
 
 declare const identityBrand: unique symbol;
-/** Identifies an object, whatever its value. A wanted and a found object with the same identity are the same object. */
+/** A key that identifies an object regardless of its value, used to pair desired and actual objects. */
 export type Identity = string & { readonly [identityBrand]: true };
 
 function identity(...parts: readonly (string | number)[]): Identity {
-  return parts.join(" ") as Identity; // identities are made only here
+  return parts.join(" ") as Identity; // the only cast to Identity
 }
 
-/** Returns the identity of a link. */
 export function linkIdentity(netns: NetnsRef, name: string): Identity {
   return identity("link", netns, name);
 }
 
-/** Returns the identity of a namespace. */
 export function netnsIdentityOf(netns: NetnsRef): Identity {
   return identity("netns", netns);
 }
 
-/** Returns the identity of an nftables table. */
 export function tableIdentity(netns: NetnsRef, family: string, table: string): Identity {
   return identity("nft-table", netns, family, table);
 }
 
-/** Returns the identity of an entry in a VXLAN link's own forwarding table (`self`), or in its bridge's (`master`). */
+/** Returns the identity of an FDB entry on a VXLAN link itself (`self`) or on its bridge (`master`). */
 export function fdbIdentity(
   netns: NetnsRef,
   link: string,
@@ -45,12 +42,10 @@ export function fdbIdentity(
   return identity("fdb", netns, link, table, mac === floodMac ? `${mac}@${destination}` : mac);
 }
 
-/** Returns the identity of a neighbour. */
 export function neighbourIdentity(netns: NetnsRef, link: string, address: IpAddress): Identity {
   return identity("neighbour", netns, link, address);
 }
 
-/** Returns the identity of an IPsec state. */
 export function ipsecStateIdentity(
   netns: NetnsRef,
   { destination, spi }: Pick<IpsecStateObject, "destination" | "spi">,
@@ -58,7 +53,6 @@ export function ipsecStateIdentity(
   return identity("ipsec-state", netns, destination, `0x${spi.toString(16)}`);
 }
 
-/** Returns the identity of an IPsec policy. */
 export function ipsecPolicyIdentity(
   netns: NetnsRef,
   { source, destination, port, mark }: Omit<IpsecPolicyObject, "kind" | "netns" | "spi">,
@@ -66,7 +60,6 @@ export function ipsecPolicyIdentity(
   return identity("ipsec-policy", netns, source, destination, port, `0x${mark.toString(16)}`);
 }
 
-/** Returns the identity of an object. */
 export function identityOf(object: KernelObject): Identity {
   switch (object.kind) {
     case "netns":
@@ -112,7 +105,7 @@ export function identityOf(object: KernelObject): Identity {
   }
 }
 
-/** Identities of elements. They are cached, because a plan needs each one many times and computing it is slow. */
+/** Caches nftables element identities, which are expensive to compute and used many times per plan. */
 const elementIdentities = new WeakMap<NftElementObject, Identity>();
 
 function identityOfElement(object: NftElementObject): Identity {
@@ -124,16 +117,16 @@ function identityOfElement(object: NftElementObject): Identity {
   return found;
 }
 
-/** Returns the identities of objects that the kernel creates together with `object`: the other end of a veth pair. */
+/** Returns the objects that the kernel implicitly creates with `object`, namely a veth's peer. */
 export function alsoProvides(object: KernelObject): readonly Identity[] {
   if (object.kind !== "link" || object.spec.type !== "veth") return [];
   return [linkIdentity(object.spec.peer.netns, object.spec.peer.name)];
 }
 
 /**
- * Returns the identities of the objects that contain `object`, such as its namespace or its link. They are created
- * before `object`, and it disappears with them. The host's namespace and a namespace's own lo are left out, because weft
- * never creates them.
+ * Returns the identities of the objects that enclose `object`, such as its namespace or link. They must be
+ * created first, and `object` disappears with them. Excludes the host namespace and lo, which weft never
+ * creates.
  */
 export function containersOf(object: KernelObject): readonly Identity[] {
   switch (object.kind) {
@@ -174,7 +167,7 @@ export function containersOf(object: KernelObject): readonly Identity[] {
   }
 }
 
-/** Returns the parent of a link of this type. The link disappears with its parent. */
+/** Returns the parent interface for link types that have one. Deleting the parent deletes the link. */
 function parentOf(spec: LinkSpec): Identity[] {
   switch (spec.type) {
     case "vlan":
@@ -186,7 +179,7 @@ function parentOf(spec: LinkSpec): Identity[] {
   }
 }
 
-/** The table of the last element. Hundreds of consecutive elements belong to the same table. */
+/** Single-entry cache, since hundreds of consecutive elements usually belong to the same table. */
 let lastTable: { readonly of: NftElementObject; readonly containers: readonly Identity[] } | undefined;
 
 function tableOfElement(object: NftElementObject): readonly Identity[] {
@@ -198,24 +191,24 @@ function tableOfElement(object: NftElementObject): readonly Identity[] {
 }
 
 /**
- * Returns those containers whose deletion also removes `object` before it returns. The namespace of a veth pair's other
- * end is not among them, nor is the namespace of a sandbox's link with a parent: the kernel removes such links some
- * time after the namespace, and not while a process still uses it.
+ * Returns the enclosing objects whose deletion synchronously removes `object`. This excludes a veth peer's
+ * namespace, and the namespace of a sandbox link that has a parent interface. The kernel removes those links
+ * asynchronously, and only once no process is using the namespace.
  */
 export function removedWith(object: KernelObject): readonly Identity[] {
   if (object.kind === "link" && object.spec.type === "veth") return inNetnses([object.netns]);
-  if (object.kind === "link" && object.spec.type === "moved") return []; // it has to be returned to the host first
+  if (object.kind === "link" && object.spec.type === "moved") return []; // must be moved back to the host first
   if (object.kind === "link" && object.netns !== hostNetns && parentOf(object.spec).length > 0)
     return parentOf(object.spec);
   return containersOf(object);
 }
 
 /**
- * Whether the deletion of `container` also removes the objects in it, or the given `object`.
+ * Whether deleting `container` also removes the objects inside it, or `object` in particular.
  *
- * The deletion of an adopted link changes nothing. The deletion of a namespace that a runtime created only unmounts it,
- * and the namespace may live on. So weft's tables and links in it have to be deleted one by one, but its lo stays up
- * and its sysctls keep their values.
+ * Deleting an adopted link is a no-op. Deleting a namespace created by a container runtime only unmounts it,
+ * and the namespace may live on. weft must therefore delete its tables and links there individually, but
+ * leaves lo and the sysctls as they are.
  */
 export function removesContents(container: KernelObject, object?: KernelObject): boolean {
   if (container.kind === "link") return container.spec.type !== "adopted";
@@ -232,14 +225,15 @@ function onLink(netns: NetnsRef, link: string): Identity[] {
 }
 
 /**
- * Returns the element's key as the kernel reports it: "10.0.0.1/32" becomes "10.0.0.1" in an interval set. Elements are
- * identified by this key. A key that does not fit its set is returned unchanged, and the kernel refuses it later.
+ * Returns the element's key in the kernel's normalized form, which determines its identity. For example,
+ * "10.0.0.1/32" becomes "10.0.0.1" in an interval set. A key that is invalid for its set is returned
+ * unchanged and rejected later by the kernel.
  */
 export function normalKeyOf({ type, element }: NftElementObject): SetElement["key"] {
   return whereFitting(element.key, (key) => normalKey(type, key));
 }
 
-/** Returns the element without its key, as the kernel reports it. */
+/** Returns the element's non-key fields in the kernel's normalized form. */
 export function normalValueOf({ type, element }: NftElementObject): Omit<SetElement, "key"> {
   const { key: _key, data, ...rest } = element;
   if (data === undefined) return rest;
@@ -255,7 +249,7 @@ function whereFitting<T>(value: T, normal: (value: T) => T): T {
   }
 }
 
-/** Whether the object is a part of the host's nftables rules. */
+/** Whether the object is part of the host's nftables ruleset. */
 export function isHostRule(object: { readonly kind: string; readonly netns?: NetnsRef }): boolean {
   const isRule =
     object.kind === "nft-table" || object.kind === "nft-element" || object.kind === "accept-rule";

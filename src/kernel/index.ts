@@ -1,4 +1,4 @@
-// Kernel objects as types, netlink, and a kernel in memory for tests and for `weft plan`.
+// Typed kernel objects, netlink bindings, and an in-memory kernel for tests and `weft plan`.
 // Start with objects.ts.
 // May import: core.
 

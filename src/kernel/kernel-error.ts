@@ -1,7 +1,7 @@
 import os from "node:os";
 import { WeftError } from "../core/index.ts";
 
-// Node also lists EWOULDBLOCK and ENOTSUP, which have the same numbers as EAGAIN and EOPNOTSUPP.
+// Node also lists EWOULDBLOCK and ENOTSUP, which are aliases for EAGAIN and EOPNOTSUPP.
 const secondNames = new Set(["EWOULDBLOCK", "ENOTSUP"]);
 const errnoNumbers: Readonly<Record<string, number>> = os.constants.errno;
 const errnoNames = new Map<number, string>(
@@ -9,7 +9,7 @@ const errnoNames = new Map<number, string>(
     .filter(([name]) => !secondNames.has(name))
     .map(([name, number]) => [number, name]),
 );
-// Numbers that are missing in Node's table (include/uapi/asm-generic/errno.h).
+// Errno values missing from Node's table (include/uapi/asm-generic/errno.h).
 for (const [name, number] of [
   ["EBADE", 52],
   ["ENOPKG", 65],
@@ -24,7 +24,7 @@ export function errnoName(errno: number): string {
   return errnoNames.get(errno) ?? `errno ${errno}`;
 }
 
-/** Advice for errors that the request itself did not cause. */
+/** Hints for errors caused by resource limits rather than by the request itself. */
 const remedies = new Map([
   [
     "EMFILE",
@@ -33,29 +33,29 @@ const remedies = new Map([
   ["ENFILE", "this machine has reached its limit of open files: raise the sysctl fs.file-max"],
 ]);
 
-/** Describes the request that the kernel refused. */
+/** Details of a request that the kernel rejected. */
 export interface KernelErrorInit {
-  /** A positive number. */
+  /** Always positive. */
   readonly errno: number;
   /** The system call or netlink request, such as `RTM_NEWLINK`. */
   readonly call: string;
-  /** The link, address, file or rule that the request was about. */
+  /** The link, address, file or rule that the request targeted. */
   readonly object: string;
   /** Why weft itself rejected the object, such as `not a network namespace`. */
   readonly reason?: string;
-  /** The kernel's own message (NLMSGERR_ATTR_MSG), if it sent one. */
+  /** The kernel's extended error message (NLMSGERR_ATTR_MSG), if any. */
   readonly words?: string | undefined;
-  /** Byte offset of the wrong attribute in the request (NLMSGERR_ATTR_OFFS). */
+  /** Byte offset of the invalid attribute in the request (NLMSGERR_ATTR_OFFS). */
   readonly offset?: number | undefined;
 }
 
 /**
- * The kernel refused a system call or netlink request. The message names the call, its object and the errno, and has
- * the kernel's own message.
+ * A failed system call or netlink request. The message includes the call, its target, the errno and any
+ * extended error message from the kernel.
  */
 export class KernelError extends WeftError {
   readonly errno: number;
-  /** The errno's name, for comparisons: `error.errnoName === "EEXIST"`. */
+  /** Symbolic errno name, for comparisons such as `error.errnoName === "EEXIST"`. */
   readonly errnoName: string;
   readonly call: string;
 
@@ -75,8 +75,8 @@ export class KernelError extends WeftError {
 }
 
 /**
- * Whether `error` is a KernelError with one of the errno names `names`. Without names, every KernelError counts. The
- * names EWOULDBLOCK and ENOTSUP work too.
+ * Whether `error` is a KernelError with one of the given errno names, or any KernelError if none are given.
+ * Also accepts the aliases EWOULDBLOCK and ENOTSUP.
  */
 export function isKernelError(error: unknown, ...names: readonly string[]): error is KernelError {
   if (!(error instanceof KernelError)) return false;
@@ -85,7 +85,7 @@ export function isKernelError(error: unknown, ...names: readonly string[]): erro
   );
 }
 
-/** Whether a change has failed because another socket has a port. If its undoing has failed too, that error is only the cause. */
+/** Whether a change failed with EADDRINUSE. Also checks `cause`, in case the rollback failed too. */
 export function isPortTaken(error: unknown): boolean {
   return (
     isKernelError(error, "EADDRINUSE") || (error instanceof Error && isKernelError(error.cause, "EADDRINUSE"))

@@ -2,35 +2,32 @@ import { createRequire } from "node:module";
 import { getEnvironmentData, isMainThread, setEnvironmentData } from "node:worker_threads";
 
 /**
- * Loads koffi, and keeps the process from exiting while a worker thread loads it, which takes about 50 ms. Without
- * this, an exit would stop the thread inside a native call that koffi cannot interrupt, and the process would abort
- * with a core dump. Import koffi from this file only.
+ * Loads koffi, and delays process exit while a worker thread is loading it (about 50 ms). Otherwise, exiting
+ * would terminate the thread inside an uninterruptible native call and abort the process with a core dump.
+ * Always import koffi through this file.
  */
 
-/** The key under which all threads find the two shared numbers. */
+/** Environment data key for the state shared between threads. */
 const key = "weft: threads that load koffi";
-/** Positions of the shared numbers: how many threads are loading koffi, and whether the process is exiting (1). */
+/** Indices into the shared state: the number of threads loading koffi, and a process-exiting flag. */
 const loading = 0;
 const ending = 1;
-/**
- * Maximum time that the exit waits for the threads, ms. A thread that was terminated while it loaded koffi never
- * reports its end.
- */
+/** Bounds the wait on exit, because a thread terminated while loading koffi never reports completion. */
 const loadTimeoutMs = 2000;
 
 const shared = sharedNumbers();
 let isCounted = false;
 if (!isMainThread && shared !== undefined) begin(shared);
 
-/** Loaded by `require`: an `import` would load koffi before the code of this file runs. */
+/** Uses `require` because an `import` would load koffi before the code above runs. */
 export const koffi: typeof import("koffi") = createRequire(import.meta.url)("koffi");
 
-/** Reports that this thread has loaded koffi. */
+/** Signals that this thread has finished loading koffi. */
 export function koffiIsLoaded(): void {
   if (shared !== undefined) end(shared);
 }
 
-/** Returns undefined in a worker if the main thread has not imported this file. */
+/** Returns the shared state, or undefined in a worker if the main thread hasn't imported this file. */
 function sharedNumbers(): Int32Array | undefined {
   const known = getEnvironmentData(key);
   if (known instanceof Int32Array) return known;
@@ -44,9 +41,9 @@ function sharedNumbers(): Int32Array | undefined {
 function begin(numbers: Int32Array): void {
   isCounted = true;
   Atomics.add(numbers, loading, 1);
-  process.once("exit", () => end(numbers)); // if koffi could not be loaded
+  process.once("exit", () => end(numbers)); // in case koffi fails to load
   if (Atomics.load(numbers, ending) === 0) return;
-  // The process is already exiting. This thread does not load koffi, but waits to be stopped.
+  // The process is already exiting, so wait to be terminated instead of loading koffi.
   end(numbers);
   Atomics.wait(numbers, ending, 1, loadTimeoutMs);
 }

@@ -1,57 +1,57 @@
 /** IFLA_GROUP of every link that weft creates. */
 export const linkGroup = 30565;
-/** IFLA_GROUP of links that weft is about to delete. The kernel deletes a whole group in the time of one link. */
+/** IFLA_GROUP of links that weft is about to delete. Deleting a group is as fast as deleting one link. */
 export const deletionLinkGroup = 30566;
 
-/** Whether weft created the link, even if weft is deleting it. `group` is the link's IFLA_GROUP. */
+/** Whether a link's IFLA_GROUP marks it as created by weft, including links pending deletion. */
 export function isOwnLink({ group }: { readonly group: number }): boolean {
   return group === linkGroup || group === deletionLinkGroup;
 }
 
 /**
- * rtm_protocol of weft's routes and IFA_PROTO of its addresses (Linux 5.18). Numbers above RTPROT_STATIC are free for
- * daemons (include/uapi/linux/rtnetlink.h).
+ * rtm_protocol of weft's routes and IFA_PROTO of its addresses (Linux 5.18). Numbers above RTPROT_STATIC are
+ * free for daemons (include/uapi/linux/rtnetlink.h).
  */
 export const protocolNumber = 119;
-/** reqid of weft's IPsec states and policies: "weft" in ASCII. Key daemons count theirs up from small numbers. */
+/** reqid of weft's IPsec states and policies: "weft" in ASCII. IKE daemons use small sequential values. */
 export const ipsecReqid = 0x77656674;
 /**
- * The UDP source ports of weft's tunnels. Only root can bind a port below 1024, so a host's users cannot pose as its tunnel even
- * while the host has no guard, as after a boot.
+ * UDP source port range for weft's tunnels. Only root can bind ports below 1024, so local users can't spoof
+ * tunnel traffic even before the guard rules are installed, such as right after boot.
  */
 export const tunnelSourcePorts = { from: 768, to: 1023 } as const;
-/** Name of weft's nftables table in every namespace that needs one. */
+/** Name of weft's main nftables table, in any namespace. */
 export const tableName = "weft";
-/** Name of the host's tables that only overlay networks need. */
+/** Name of the host tables for overlay networks. */
 export const overlayTableName = "weft-overlay";
-/** Name of the host's tables that only overlay networks with `enable_icc=false` need. */
+/** Name of the host tables for overlay networks with `enable_icc=false`. */
 export const closedTableName = "weft-closed";
-/** Name of the host's table that only overlay networks with the option `lan` need. */
+/** Name of the host table for overlay networks with the `lan` option. */
 export const lanTableName = "weft-lan";
-/** Name of the host's table that only encrypted networks need. */
+/** Name of the host table for encrypted networks. */
 export const encryptionTableName = "weft-encryption";
 
-/** Name of the link and of the table that only the nodes of a cluster with WireGuard have. */
+/** Link and table names used when the cluster runs over WireGuard. */
 export const wireguardLink = "weft-wg";
 export const wireguardTableName = "weft-wireguard";
 
-/** Name of the host's tables that only networks with a policy need, and those whose flows somebody watches. */
+/** Name of the host tables for networks that have a policy or whose flows are being watched. */
 export const policyTableName = "weft-policy";
 
-/** Name of the tables that spread connections over the tasks of services: in sandboxes for VIPs, on the host for ports. */
+/** Name of the service load-balancing tables: for VIPs in sandboxes, and published ports on the host. */
 export const serviceTableName = "weft-services";
-/** Name of the host's tables that do the same for ports that are open at one address. */
+/** Name of the host tables that load-balance service ports published on a specific address. */
 export const boundTableName = "weft-services-bound";
-/** Name of the host's tables that lead its own programs from the VIPs of exposed networks to tasks. */
+/** Name of the host tables that let host processes reach tasks through the VIPs of exposed networks. */
 export const exposedTableName = "weft-exposed";
-/** Name of the tables by which a task answers the clients of the routing mesh. */
+/** Name of the tables that handle the return path from tasks to routing mesh clients. */
 export const meshTableName = "weft-mesh";
-/** Name of the host's table that exists only while another program has taken a published port. */
+/** Name of the host table that exists while another process is bound to a published port. */
 export const takenPortsTableName = "weft-taken-ports";
-/** Name of the host's table that exists only while a container is blocked for filling the conntrack table. */
+/** Name of the host table that exists while a container is blocked for filling the conntrack table. */
 export const limitTableName = "weft-limit";
 
-/** The beginning of the names of a trace's tables. They change no packet, and the reconciler does not know them. */
+/** Name prefix for packet trace tables. They never modify packets, and the reconciler ignores them. */
 export const traceTablePrefix = "weft-trace-";
 
 const ownTables = new Set([
@@ -70,42 +70,43 @@ const ownTables = new Set([
   limitTableName,
 ]);
 
-/** Whether an nftables table with this name is weft's. */
+/** Whether weft owns the nftables table with this name. */
 export function isOwnTable(name: string): boolean {
   return ownTables.has(name);
 }
 
 /**
- * Sets of weft's tables whose elements block traffic. The elements are deleted after the links that they protect, so
- * that no link is ever without protection.
+ * nftables sets whose elements block traffic. Their elements are deleted after the links they protect, so
+ * that a link is never left unprotected.
  */
 export const closingSets: ReadonlySet<string> = new Set([
   "ifs",
   "internal",
   "guarded",
   "foreign",
-  // Its elements are exceptions from "foreign", so they last as long.
+  // Holds the exceptions to "foreign", so it needs the same lifetime.
   "routers",
   "encrypted",
   "closed",
 ]);
 /**
- * Bit of the packet mark by which weft's chain tells the chains of other firewalls that weft has judged the packet.
- * weft's own rule in those chains accepts such packets before their catch-all. See {@link AcceptRuleObject}.
+ * Packet mark bit indicating that weft has already filtered the packet. weft adds a rule to other firewalls
+ * that accepts marked packets ahead of their catch-all. See {@link AcceptRuleObject}.
  */
 export const acceptMark = 0x1000000;
 /**
- * Bit of the packet mark for packets that came from a sandbox. It is needed on bridges that also have a port to the
- * physical network, and on closed overlay networks: once a packet has left the bridge, its input interface is the bridge and no longer the port.
+ * Packet mark bit for traffic from a sandbox. Needed on bridges with a physical port and on overlay networks
+ * with ICC disabled, because once a packet leaves the bridge, its input interface is the bridge rather than
+ * the original port.
  */
 export const sandboxMark = 0x2000000;
-/** Bit of the packet mark for packets that came from another host of an overlay network, or that go to one. */
+/** Packet mark bit for overlay traffic to or from another host. */
 export const tunnelMark = 0x4000000;
-/** Bit of the packet mark for packets between hosts that IPsec has to encrypt. */
+/** Packet mark bit for host-to-host traffic that must be encrypted with IPsec. */
 export const encryptedMark = 0x8000000;
-/** Bit of the packet mark for frames that only pass an overlay's bridge. With br_netfilter, they look like packets that the host routes. */
+/** Packet mark bit for frames switched by an overlay bridge, which look routed under br_netfilter. */
 export const bridgedMark = 0x10000000;
-/** Bit of the packet mark for packets that the policies have allowed. */
+/** Packet mark bit for traffic allowed by network policy. */
 export const allowedMark = 0x20000000;
-/** The packet mark of what WireGuard has encrypted. */
+/** The fwmark that WireGuard sets on its encrypted packets. */
 export const wireguardMark = 0x40000000;

@@ -15,23 +15,26 @@ import { isKernelError } from "./kernel-error.ts";
 import * as sys from "./syscalls.ts";
 import { mountNetnsWithOwner } from "./user-namespace.ts";
 
-/** The calling thread's own namespace. /proc/self would be the main thread's. */
+/** The calling thread's namespace. /proc/self would refer to the main thread instead. */
 const ownNetns = "/proc/thread-self/ns/net";
 
-/** Opens the network namespace at `path`, which is `/proc/PID/ns/net` or a bind mount of it. Throws KernelError. */
+/**
+ * Opens the network namespace at `path`, which is `/proc/PID/ns/net` or a bind mount of it. Throws
+ * KernelError.
+ */
 export function openNetns(path: string): number {
   return sys.open(path, sys.O_RDONLY);
 }
 
 /**
- * Runs `work` with the calling thread in the network namespace of the descriptor `fd`, and returns the thread to its
- * own namespace. Sockets and files below /proc/sys/net that `work` opens belong to the other namespace for good.
+ * Runs `work` with the calling thread in the network namespace `fd`, then switches back. Sockets and
+ * /proc/sys/net files opened by `work` stay bound to that namespace.
  *
- * `work` must be synchronous, because other JavaScript would run in the wrong namespace. The main thread's own
- * namespace must stay the same while the process lives.
+ * `work` must be synchronous, so that no other JavaScript runs in the wrong namespace. The main thread's
+ * original namespace is cached and must never change.
  *
- * Throws KernelError when the thread cannot enter the namespace. Aborts the process when the thread cannot return:
- * whatever it did next would happen in the wrong namespace.
+ * Throws KernelError if the namespace can't be entered. Aborts the process if the thread can't switch back,
+ * since everything afterward would run in the wrong namespace.
  */
 export function inNetns<T>(fd: number, work: () => T): T {
   return elsewhere(() => sys.setns(fd, sys.CLONE_NEWNET, `network namespace fd ${fd}`), work);
@@ -48,24 +51,21 @@ export function inNetnsAt<T>(path: string, work: () => T): T {
 }
 
 /**
- * Runs `work` with the calling thread in a new network namespace that is mounted nowhere. Once `work` has closed what
- * it opened there, the kernel deletes the namespace in the background, even if the process is killed. Otherwise like
- * {@link inNetns}.
+ * Like {@link inNetns}, but uses a new anonymous namespace. The kernel destroys it in the background once
+ * everything opened in it is closed, even if the process is killed.
  */
 export function inNewNetns<T>(work: () => T): T {
   return elsewhere(() => sys.unshare(sys.CLONE_NEWNET), work);
 }
 
 /**
- * Descriptor of the main thread's own namespace. It is opened on first use and kept, because opening it takes half the
- * time of a visit to another namespace. Other threads keep none: nobody would close it when they end.
+ * Cached descriptor for the main thread's original namespace, since opening it accounts for half the cost of
+ * a namespace switch. Worker threads don't cache theirs, because it would leak when they exit.
  */
 let home: number | undefined;
 let isAway = false;
 
-/**
- * Calls `enter` to switch to another namespace, runs `work` there, and returns the thread to the namespace it was in.
- */
+/** Switches namespaces by calling `enter`, runs `work`, and restores the previous namespace. */
 function elsewhere<T>(enter: () => void, work: () => T): T {
   const isKept = isMainThread && !isAway;
   const back = (isKept ? home : undefined) ?? sys.open(ownNetns, sys.O_RDONLY);
@@ -95,11 +95,12 @@ function returnTo(back: number): void {
 }
 
 /**
- * Creates a network namespace and keeps it alive by a bind mount at `path`, until {@link removeNetns}. The folder must
- * be a private mount ({@link mountPrivateFolder}); otherwise other mount namespaces keep the namespace alive. Throws
- * KernelError, EEXIST when the file exists; nothing is created then.
+ * Creates a network namespace and pins it with a bind mount at `path` until {@link removeNetns} is called.
+ * The directory must be a private mount ({@link mountPrivateFolder}), or other mount namespaces would keep it
+ * alive. Throws KernelError (EEXIST if the file exists), leaving nothing behind.
  *
- * With `userNamespace`, it belongs to a new user namespace, whose capabilities count in no other network namespace.
+ * With `userNamespace`, it is owned by a new user namespace whose capabilities don't apply to any other
+ * network namespace.
  */
 export function createNetns(path: string, { userNamespace = false } = {}): void {
   sys.close(sys.open(path, sys.O_RDONLY | sys.O_CREAT | sys.O_EXCL, 0o400));
@@ -113,8 +114,8 @@ export function createNetns(path: string, { userNamespace = false } = {}): void 
 }
 
 /**
- * Unmounts the namespace at `path` and removes the file. The kernel deletes the namespace with its links in the
- * background, once no process and no other mount uses it. Does nothing if the path does not exist.
+ * Unmounts the namespace at `path` and removes the file. The kernel deletes the namespace with its links in
+ * the background, once no process and no other mount uses it. Does nothing if the path does not exist.
  */
 export function removeNetns(path: string): void {
   try {
@@ -127,9 +128,9 @@ export function removeNetns(path: string): void {
 }
 
 /**
- * Whether a namespace is mounted at `path`. After a reboot, the path is a plain file. Throws KernelError when it cannot
- * tell, for example because the process has no descriptor left. If it returned false then, the caller would replace a
- * namespace that exists.
+ * Whether a namespace is mounted at `path`, as opposed to a plain file left after a reboot. Throws
+ * KernelError if the check itself fails, such as when out of file descriptors, because returning false would
+ * make the caller replace a live namespace.
  */
 export function isNetns(path: string): boolean {
   let fd: number;
@@ -146,12 +147,12 @@ export function isNetns(path: string): boolean {
   }
 }
 
-/** Errors of {@link openNetns} for a file that does not exist. */
+/** Errors from {@link openNetns} that mean the path doesn't exist. */
 export const nothingThere = ["ENOENT", "ENOTDIR"] as const;
 
 let nsfsDevice: number | undefined;
 
-/** Returns the device number of nsfs, the file system of all namespace files. */
+/** Returns the device number of nsfs, the file system that backs namespace files. */
 function netnsDevice(): number {
   if (nsfsDevice === undefined) {
     const fd = openSync(ownNetns, "r");
@@ -161,10 +162,7 @@ function netnsDevice(): number {
   return nsfsDevice;
 }
 
-/**
- * Returns the device and inode number of the namespace at `path`. No two namespaces that exist at the same time have
- * the same numbers. Throws KernelError.
- */
+/** Returns a namespace's `DEVICE:INODE`, which is unique among live namespaces. Throws KernelError. */
 export function netnsIdentity(path: string): string {
   const fd = openNetns(path);
   try {
@@ -175,8 +173,8 @@ export function netnsIdentity(path: string): string {
 }
 
 /**
- * Returns an identity of the namespace at `path` that no other namespace has, not even after a reboot:
- * `BOOT/DEVICE:INODE`. Paths and numbers alone are used again after a reboot. Throws KernelError.
+ * Returns `BOOT/DEVICE:INODE` for the namespace at `path`. The boot ID keeps it from matching a namespace
+ * that reuses the same path and inode after a reboot. Throws KernelError.
  */
 export function lastingNetnsIdentity(path: string): string {
   const boot = readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
@@ -196,18 +194,19 @@ export function identityIfNetns(fd: number): string | undefined {
 }
 
 /**
- * Creates the folder `path` (mode 0700) and mounts a private tmpfs on it, unless it is a mount point already. Bind
- * mounts below it then stay in this mount namespace, although systemd makes / a shared mount. Throws KernelError.
+ * Creates the directory `path` (mode 0700) and mounts a private tmpfs on it, unless it is already a mount
+ * point. This keeps bind mounts under it from propagating to other mount namespaces, even though systemd
+ * makes / a shared mount. Throws KernelError.
  */
 export function mountPrivateFolder(path: string): void {
   mkdirSync(path, { recursive: true, mode: 0o700 });
   if (!isMountPoint(path))
     sys.mount("weft", path, "tmpfs", sys.MS_NOSUID | sys.MS_NODEV | sys.MS_NOEXEC, "mode=0700");
-  // An existing mount needs this too: the process that mounted it may have been killed before this step.
+  // Do this for an existing mount too, in case the process that created it was killed before this step.
   sys.mount(null, path, null, sys.MS_PRIVATE, null);
 }
 
-/** Unmounts what {@link mountPrivateFolder} mounted, with everything below it, and removes the folder. */
+/** Undoes {@link mountPrivateFolder}, unmounting everything under it and removing the directory. */
 export function unmountPrivateFolder(path: string): void {
   if (isMountPoint(path)) sys.umount(path, sys.MNT_DETACH);
   rmSync(path, { recursive: true, force: true });
@@ -216,7 +215,7 @@ export function unmountPrivateFolder(path: string): void {
 /** Whether `path` is a mount point in this mount namespace. */
 export function isMountPoint(path: string): boolean {
   if (!existsSync(path)) return false;
-  const wanted = realpathSync(path) // the kernel lists mounts without symbolic links
+  const wanted = realpathSync(path) // mountinfo paths have symlinks resolved
     .replaceAll("\\", "\\134")
     .replaceAll(" ", "\\040")
     .replaceAll("\t", "\\011")
@@ -226,12 +225,12 @@ export function isMountPoint(path: string): boolean {
     .some((line) => line.split(" ")[4] === wanted);
 }
 
-/** Bits of CapEff for the capabilities without which weft cannot work (include/uapi/linux/capability.h). */
+/** CapEff bits for the capabilities that weft requires (include/uapi/linux/capability.h). */
 const requiredCapabilities = { CAP_NET_ADMIN: 1n << 12n, CAP_SYS_ADMIN: 1n << 21n } as const;
 
 /**
- * Throws ROOT_REQUIRED unless this process runs as root and may change networks (CAP_NET_ADMIN), namespaces and mounts
- * (CAP_SYS_ADMIN). Root in a container usually lacks these capabilities.
+ * Throws ROOT_REQUIRED unless the process runs as root with CAP_NET_ADMIN (for networking) and CAP_SYS_ADMIN (for
+ * namespaces and mounts). Root in a container usually has neither.
  */
 export function requireRoot(): void {
   if (process.geteuid?.() !== 0)

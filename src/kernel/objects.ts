@@ -2,47 +2,33 @@ import type { KeyObject } from "node:crypto";
 import type { InterfaceAddress, IpAddress, MacAddress, Prefix } from "../core/index.ts";
 import type { SetElement, SetType, TableDefinition } from "./netlink/nftables/index.ts";
 
-/**
- * The network namespace of an object: {@link hostNetns}, or the absolute path of the bind mount that keeps a sandbox's
- * namespace alive.
- */
+/** Either {@link hostNetns} or the absolute path of the bind mount that pins a sandbox's namespace. */
 export type NetnsRef = string;
 
-/** The namespace that the controller manages as its host. */
+/** The namespace that the controller treats as the host. */
 export const hostNetns: NetnsRef = "host";
 
-/**
- * A network namespace that a bind mount at `netns` keeps alive. It is a new namespace, or the existing one at `from`.
- */
+/** A network namespace pinned by a bind mount at `netns`. Newly created unless `from` is set. */
 export interface NetnsObject {
   readonly kind: "netns";
   readonly netns: NetnsRef;
-  /**
-   * Path of a namespace that a container runtime created, `/proc/PID/ns/net`. It is used only for the first mount,
-   * because the process may be gone later.
-   */
+  /** A runtime-created namespace (`/proc/PID/ns/net`). Only used to mount it, as the process may exit. */
   readonly from?: string | undefined;
-  /**
-   * Identity of the namespace at `from` (see lastingNetnsIdentity). Pids are reused, so the path may lead to another
-   * namespace by now.
-   */
+  /** Expected identity of the namespace at `from`, to guard against PID reuse (`lastingNetnsIdentity`). */
   readonly identity?: string | undefined;
-  /** Whether a new namespace belongs to a user namespace of its own. This cannot change later. */
+  /** Whether a new namespace gets its own user namespace. Can't be changed after creation. */
   readonly userNamespace?: boolean | undefined;
 }
 
-/**
- * A file that weft writes for a sandbox: hosts, resolv.conf or hostname. It is written in place, because a container
- * may have it bind-mounted.
- */
+/** A sandbox's hosts, resolv.conf or hostname file. Written in place, since it may be bind-mounted. */
 export interface FileObject {
   readonly kind: "file";
-  /** Absolute path. The folder is created with the file, and removed with its last file. */
+  /** Absolute path. The parent directory is created on demand and removed when it becomes empty. */
   readonly path: string;
   readonly content: string;
 }
 
-/** The type of a link, with the settings that only this type has. {@link LinkObject} explains `adopted` and `moved`. */
+/** A link type and its type-specific settings. See {@link LinkObject} for `adopted` and `moved`. */
 export type LinkSpec =
   | { readonly type: "bridge" }
   | { readonly type: "veth"; readonly peer: VethPeer }
@@ -55,24 +41,21 @@ export type LinkSpec =
   | { readonly type: "adopted" }
   | { readonly type: "moved"; readonly from: string }
   /**
-   * A link that carries weft's mark, but whose settings cannot be read, such as a veth whose other end is in an unknown
-   * namespace. Such a link is only found, never wanted.
+   * A weft link whose settings can't be determined, such as a veth whose peer is in an unknown namespace.
+   * Only appears in observed state, never in a plan.
    */
   | { readonly type: "unknown" };
 
-/** A VLAN sub-interface. `parent` is the name of a link in the host's namespace, here and in the types below. */
+/** A VLAN sub-interface. As with macvlan and ipvlan, `parent` names a link in the host namespace. */
 export interface VlanSpec {
   readonly type: "vlan";
   readonly parent: string;
-  /** VLAN id, 0 to 4094. */
+  /** VLAN ID, 0 to 4094. */
   readonly id: number;
   readonly protocol: "802.1Q" | "802.1ad";
 }
 
-/**
- * A link with a MAC address of its own on its parent's wire. The kernel creates it directly in its namespace, which may
- * be another than the parent's.
- */
+/** A sub-interface with its own MAC address, created directly in its target namespace. */
 export interface MacvlanSpec {
   readonly type: "macvlan";
   readonly parent: string;
@@ -80,15 +63,14 @@ export interface MacvlanSpec {
 }
 
 /**
- * Which macvlans on the same parent a macvlan can reach. With `passthru` it has the parent and the parent's MAC address
- * for itself. weft never creates `source`.
+ * Controls traffic between macvlans on the same parent. `passthru` takes exclusive use of the parent and its
+ * MAC address. weft never uses `source`.
  */
 export type MacvlanMode = "bridge" | "private" | "vepa" | "passthru" | "source";
 
 /**
- * A link with its parent's MAC address and IP addresses of its own. The kernel creates it directly in its namespace,
- * which may be another than the parent's. All ipvlans on a parent share one mode and flag: creating one changes the
- * others.
+ * A sub-interface that shares its parent's MAC address but has its own IP addresses, created directly in its
+ * target namespace. All ipvlans on a parent share one mode and flag, so creating one affects the others.
  */
 export interface IpvlanSpec {
   readonly type: "ipvlan";
@@ -98,16 +80,16 @@ export interface IpvlanSpec {
 }
 
 /**
- * A tunnel to the other hosts of an overlay network, in the host's namespace. It learns no addresses, and sends frames
- * only to addresses that have an {@link FdbObject}.
+ * An overlay network's VXLAN tunnel, in the host namespace. Learning is disabled, so it only forwards to
+ * addresses that have an {@link FdbObject}.
  */
 export interface VxlanSpec {
   readonly type: "vxlan";
   /** VXLAN network identifier, 24 bits. */
   readonly vni: number;
-  /** This host's end of the tunnel. All other hosts need addresses of the same family. */
+  /** The local tunnel endpoint address. All other hosts must use the same address family. */
   readonly local: IpAddress;
-  /** UDP port of all hosts. */
+  /** UDP port, which is the same on every host. */
   readonly port: number;
 }
 
@@ -119,11 +101,11 @@ export interface VethPeer {
 }
 
 /**
- * A link, identified by namespace and name. Links that weft creates carry its group (IFLA_GROUP). Links of two types
- * were created by somebody else:
+ * A link, identified by namespace and name. Links created by weft are marked with its IFLA_GROUP. Two spec
+ * types refer to externally created links:
  *
- * - `adopted`: the link has to exist. weft never changes or deletes it.
- * - `moved`: weft moves the link here from the host's namespace, where it is called `from`, and returns it in the end.
+ * - `adopted`: the link must already exist. weft never modifies or deletes it.
+ * - `moved`: weft moves the host link named `from` into the namespace, and moves it back on teardown.
  */
 export interface LinkObject {
   readonly kind: "link";
@@ -131,57 +113,54 @@ export interface LinkObject {
   /** At most 15 bytes (IFNAMSIZ - 1). */
   readonly name: string;
   readonly spec: LinkSpec;
-  /** Bytes, for both ends of a veth pair. Absent: the kernel's default. */
+  /** In bytes. Applies to both ends of a veth pair. If omitted, the kernel's default is used. */
   readonly mtu?: number | undefined;
   readonly mac?: MacAddress | undefined;
-  /** IFLA_IFALIAS, a description for people. Only for links that are created in the host's namespace. */
+  /** Human-readable description (IFLA_IFALIAS). Only for links created in the host namespace. */
   readonly alias?: string | undefined;
   /**
-   * Set if a container engine moves the link out of the host's namespace, renames it, and returns it in the end. Of a veth pair
-   * it moves the other end. What the engine moves carries no mark of weft's, and weft never changes it.
+   * Set if a container engine takes over the link (or its peer, for a veth): the engine moves it out of the
+   * host namespace, renames it, and returns it on teardown. weft neither marks nor modifies that interface.
    */
   readonly handedOver?: true | undefined;
 }
 
-/** A sysctl: a value below /proc/sys, such as `net/ipv4/ip_forward`. */
+/** A sysctl setting, such as `net/ipv4/ip_forward`. */
 export interface SysctlObject {
   readonly kind: "sysctl";
   readonly netns: NetnsRef;
-  /** The path below /proc/sys, with slashes. */
+  /** Slash-separated path relative to /proc/sys. */
   readonly key: string;
   readonly value: string;
-  /** The link that the sysctl belongs to, if any. The sysctl disappears with this link. */
+  /** The link that a per-interface sysctl belongs to. The sysctl disappears with the link. */
   readonly link?: string | undefined;
   /**
-   * Whether the sysctl lets traffic through, as forwarding does. It is then written after all rules exist, and restored
-   * before they are deleted.
+   * Marks a sysctl that lets traffic through, such as forwarding. It is set after the firewall rules are
+   * installed and restored before they are removed.
    */
   readonly opensTraffic?: true | undefined;
 }
 
-/** The membership of a link in a bridge. */
+/** A link's attachment to a bridge. */
 export interface PortObject {
   readonly kind: "port";
   readonly netns: NetnsRef;
   readonly link: string;
   readonly master: string;
-  /** Whether frames may leave by the port they came in by (IFLA_BRPORT_MODE). */
+  /** Whether frames can be sent back out the port they arrived on (IFLA_BRPORT_MODE). */
   readonly hairpin: boolean;
-  /** Whether frames are blocked between this port and the other isolated ports of the bridge (IFLA_BRPORT_ISOLATED). */
+  /** Blocks traffic between this port and other isolated ports (IFLA_BRPORT_ISOLATED). */
   readonly isolated: boolean;
   /**
-   * Set for the port of a {@link VxlanSpec} link. The bridge sends it only frames to addresses that have an
-   * {@link FdbObject}, learns no addresses from it, and answers ARP and neighbour discovery itself.
+   * Set for a {@link VxlanSpec} port. Learning and flooding are disabled, so it only receives frames for
+   * addresses with an {@link FdbObject}, and the bridge answers ARP and NDP requests locally.
    */
   readonly tunnel?: true | undefined;
-  /** Set for a tunnel that also gets broadcasts, multicasts, and frames to unknown addresses. The bridge then answers nothing itself. */
+  /** Floods broadcast, multicast and unknown unicast to the tunnel, and disables ARP/NDP suppression. */
   readonly floods?: true | undefined;
 }
 
-/**
- * An IP address on a link. It is added without duplicate address detection, because weft gives out each address only
- * once.
- */
+/** An IP address on a link. Skips duplicate address detection, since IPAM guarantees uniqueness. */
 export interface AddressObject {
   readonly kind: "address";
   readonly netns: NetnsRef;
@@ -189,21 +168,21 @@ export interface AddressObject {
   readonly address: InterfaceAddress;
 }
 
-/** The state of a link that is administratively up. */
+/** Declares that a link is administratively up. */
 export interface UpObject {
   readonly kind: "up";
   readonly netns: NetnsRef;
   readonly link: string;
 }
 
-/** The state of a bridge that passes its frames to the rules for IP. It has an effect only while the module br_netfilter is loaded. */
+/** Passes a bridge's frames through the IP firewall rules. Requires the br_netfilter module. */
 export interface BridgeNetfilterObject {
   readonly kind: "bridge-netfilter";
   readonly netns: NetnsRef;
   readonly link: string;
 }
 
-/** A unicast route in the main table. It carries weft's protocol number. */
+/** A unicast route in the main table, tagged with weft's protocol number. */
 export interface RouteObject {
   readonly kind: "route";
   readonly netns: NetnsRef;
@@ -216,31 +195,29 @@ export interface RouteObject {
 }
 
 /**
- * The entry of a remote MAC address in a forwarding table (FDB). Each remote address needs two: one leads from the
- * bridge to the VXLAN link, and one from there to the remote host. On a bridge with a {@link BridgeNetfilterObject}, the port of a
- * sandbox can have an entry too.
+ * A forwarding database (FDB) entry. Each remote MAC address needs two: one on the bridge pointing to the
+ * VXLAN link, and one on the VXLAN link pointing to the remote host. Sandbox ports can also have entries on
+ * bridges with a {@link BridgeNetfilterObject}.
  */
 export interface FdbObject {
   readonly kind: "fdb";
   readonly netns: NetnsRef;
-  /** The VXLAN link, or the port of a sandbox. */
+  /** The VXLAN link or a sandbox's bridge port. */
   readonly link: string;
   readonly mac: MacAddress;
-  /**
-   * Address of the remote host, for an entry in the VXLAN link's own table. Absent for an entry in the table of the
-   * link's bridge.
-   */
+  /** The remote host's address for a VXLAN FDB entry. Absent for a bridge FDB entry. */
   readonly destination?: IpAddress | undefined;
 }
 
-/** A VXLAN link has an {@link FdbObject} with this address for each host that gets a copy of the frames without an entry (bridge(8)). */
-export const floodMac = "00:00:00:00:00:00" as MacAddress; // parseMac() refuses it, because no interface can have it
+/** The all-zeros MAC address, whose VXLAN FDB entries list the hosts to flood to (bridge(8)). */
+export const floodMac = "00:00:00:00:00:00" as MacAddress; // parseMac() rejects it as an interface address
 
 /**
- * The permanent MAC address of a neighbour on a link that weft created. It carries weft's protocol number.
+ * A permanent neighbor entry on a weft link, tagged with weft's protocol number.
  *
- * The kernel deletes the neighbours of a link that goes down or changes its own MAC address. So a bridge with neighbours
- * needs a MAC address in its {@link LinkObject}: otherwise it takes those of its ports.
+ * The kernel flushes a link's neighbors when it goes down or its MAC address changes. A bridge with neighbor
+ * entries therefore needs a fixed MAC address in its {@link LinkObject}, or it would inherit one from its
+ * ports.
  */
 export interface NeighbourObject {
   readonly kind: "neighbour";
@@ -251,8 +228,8 @@ export interface NeighbourObject {
 }
 
 /**
- * An IPsec security association between two hosts: ESP in transport mode for one direction, with AES-GCM and extended
- * sequence numbers. Both hosts need it. Destination and SPI identify it, and it never changes.
+ * A one-way IPsec security association between two hosts, using transport-mode ESP with AES-GCM and extended
+ * sequence numbers. It must be installed on both hosts. Immutable, and identified by destination and SPI.
  */
 export interface IpsecStateObject {
   readonly kind: "ipsec-state";
@@ -261,19 +238,19 @@ export interface IpsecStateObject {
   readonly destination: IpAddress;
   /** Security parameters index, from 256 to 2^32 - 1. */
   readonly spi: number;
-  /** 36 bytes: the key of AES-256, and 4 bytes of salt. A KeyObject does not show them in logs, errors or JSON. */
+  /** An AES-256 key plus a 4-byte salt (36 bytes). KeyObject keeps it out of logs, errors and JSON. */
   readonly key: KeyObject;
   /**
-   * Set on the host that sends with the state. A new state counts its packets from 1 again, and the other host drops
-   * them as replayed. So when somebody has deleted the state, the reconciler does not create it again, but reports it as
-   * missing. Its owner then has to want a state with an SPI that the two hosts never used before.
+   * Set on the sending host. Recreating an outbound SA would reset its sequence numbers, and the peer would
+   * drop the traffic as replays. If one is deleted externally, the reconciler therefore reports it as missing
+   * instead of restoring it, and its owner must switch to an SPI that the two hosts have never used.
    */
   readonly sends?: true | undefined;
 }
 
 /**
- * Makes the host send UDP packets to another host only by one {@link IpsecStateObject}. Without the state, the packets
- * are dropped. To change the state without losing packets, change the policy.
+ * Forces UDP traffic to another host through a specific {@link IpsecStateObject}, dropping it if that state
+ * is missing. To switch states without packet loss, update the policy.
  */
 export interface IpsecPolicyObject {
   readonly kind: "ipsec-policy";
@@ -282,7 +259,7 @@ export interface IpsecPolicyObject {
   readonly destination: IpAddress;
   /** Destination port. */
   readonly port: number;
-  /** Bits of the packet mark. The policy is only for packets that have all of them. */
+  /** Packet mark bits that must all be set for the policy to apply. */
   readonly mark: number;
   /** The state's SPI. */
   readonly spi: number;
@@ -293,23 +270,24 @@ export interface WireguardDeviceObject {
   readonly kind: "wireguard-device";
   readonly netns: NetnsRef;
   readonly link: string;
-  /** The UDP port on all addresses of the host. */
+  /** UDP listen port, bound on all host addresses. */
   readonly port: number;
-  /** 32 bytes in base64, as all of WireGuard's keys here. */
+  /** 32 bytes, base64-encoded. */
   readonly publicKey: string;
-  /** Absent in an object that was found: the public key stands for it. A KeyObject shows nothing in logs, errors or JSON. */
+  /** Absent in observed state, which uses the public key. KeyObject hides it from logs, errors and JSON. */
   readonly privateKey?: KeyObject | undefined;
 }
 
-/** A machine that may exchange packets with a WireGuard link. The link sends it a keepalive whenever it has sent nothing for 25 s. */
+/** A WireGuard peer, configured with a 25 s persistent keepalive. */
 export interface WireguardPeerObject {
   readonly kind: "wireguard-peer";
   readonly netns: NetnsRef;
   readonly link: string;
   readonly publicKey: string;
   /**
-   * Where to look for the peer. The kernel then follows the source of the peer's packets, and a repair must not undo that. So an object that
-   * was found has no `search`, and weft writes the endpoint only for a new peer, or when the plan changes it. Another `attempt` writes the same one again.
+   * The endpoint to try. The kernel updates a peer's endpoint as it roams, and drift repair must not undo
+   * that. Observed peers therefore have no `search`, and weft only writes the endpoint for a new peer or when
+   * the plan changes. Change `attempt` to write the same endpoint again.
    */
   readonly search?:
     | {
@@ -320,8 +298,8 @@ export interface WireguardPeerObject {
 }
 
 /**
- * One of a peer's allowed IPs: the link sends packets for these addresses to the peer, and takes packets from them only from the peer.
- * A change to another peer is one step.
+ * One of a peer's allowed IPs. Traffic to the prefix is sent to that peer, and traffic from it is only
+ * accepted from that peer. Moving a prefix to another peer is atomic.
  */
 export interface WireguardRouteObject {
   readonly kind: "wireguard-route";
@@ -332,9 +310,9 @@ export interface WireguardRouteObject {
   readonly peer: string;
 }
 
-/** Families of nftables tables that see the packets which the host forwards. */
+/** nftables table families that see forwarded packets. */
 export type ForwardFamily = "inet" | "ip" | "ip6";
-/** Families of nftables tables that weft creates. */
+/** nftables table families that weft uses. */
 export type NftFamily = ForwardFamily | "bridge" | "netdev";
 
 /** Whether tables of this family see forwarded packets. */
@@ -348,8 +326,8 @@ export function isNftFamily(family: string): family is NftFamily {
 }
 
 /**
- * An nftables table with everything constant in it: chains, rules, and the declarations of sets and maps. The elements
- * of its sets are objects of their own. A change of the definition replaces the table in one transaction.
+ * The static part of an nftables table: its chains, rules, and set and map declarations. Set elements are
+ * separate objects. Changing the definition replaces the table atomically.
  */
 export interface NftTableObject {
   readonly kind: "nft-table";
@@ -364,27 +342,28 @@ export interface NftElementObject {
   readonly family: NftFamily;
   readonly table: string;
   readonly set: string;
-  /** The set's type, which is needed to encode the element. The table's definition has the same. */
+  /** The set's type, needed to encode the element. Must match the table definition. */
   readonly type: SetType;
   readonly element: SetElement;
 }
 
 /**
- * weft's one rule in a chain of another firewall. It accepts packets that carry {@link acceptMark}, because a drop in
- * that chain cannot be overruled from another table. It stands just before the firewall's catch-all, which is a policy or
- * a rule without conditions. So the firewall's specific rules also hold for weft's packets.
+ * The single rule that weft adds to a third-party firewall chain. It accepts packets marked with
+ * {@link acceptMark}, because a drop in that chain can't be overridden from another table. It goes just
+ * before the firewall's catch-all (a policy or unconditional rule), so the firewall's specific rules still
+ * apply to weft's traffic.
  *
- * The rule is recognised by its expressions, because programs that save and restore rules keep nothing else of it.
- * iptables and ip6tables print it as `-m mark --mark 0x1000000/0x1000000 -j ACCEPT`.
+ * The rule is identified by its expressions, since nothing else survives a save and restore. iptables and
+ * ip6tables print it as `-m mark --mark 0x1000000/0x1000000 -j ACCEPT`.
  */
 export interface AcceptRuleObject {
   readonly kind: "accept-rule";
   readonly netns: NetnsRef;
   readonly family: ForwardFamily;
   readonly table: string;
-  /** A base chain on the forward hook, or a chain that one of them calls. */
+  /** A base chain on the forward hook, or a chain reachable from one. */
   readonly chain: string;
-  /** Only in a rule that was found: it stands elsewhere in the chain, or more than once. */
+  /** Set in observed state if the rule is in the wrong position or duplicated. */
   readonly misplaced?: true;
 }
 
@@ -410,10 +389,9 @@ export type KernelObject =
   | NftElementObject
   | AcceptRuleObject;
 
-/** The kind of a {@link KernelObject}. */
 export type ObjectKind = KernelObject["kind"];
 
-/** Returns a function that makes elements of the sets of one of the host's tables. */
+/** Returns a factory for set elements in one of the host's tables. */
 export function elementOf<Name extends string>(
   table: string,
   sets: Readonly<Record<Name, SetType>>,

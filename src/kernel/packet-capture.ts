@@ -4,36 +4,36 @@ import { AF_PACKET, linkLayerAddress, SOL_PACKET } from "./neighbours/packet-soc
 import { inNetnsAt } from "./netns.ts";
 import * as sys from "./syscalls.ts";
 
-/** The most bytes that are kept of a packet. The kernel joins packets, so they can be larger than any MTU. */
+/** Maximum bytes captured per packet. The kernel coalesces packets, so they can exceed any MTU. */
 export const snapLength = 262_144;
 
-/** A packet without its link's header. */
+/** A captured packet, without its link-layer header. */
 export interface CapturedPacket {
-  /** µs since 1970. */
+  /** Microseconds since the Unix epoch. */
   readonly time: number;
-  /** The struct sockaddr_ll of packet(7): the protocol, the kind of link, the direction, and the sender's MAC address. */
+  /** struct sockaddr_ll (packet(7)): the protocol, hardware type, direction and source MAC address. */
   readonly from: Buffer;
   readonly data: Buffer;
-  /** Its length before it was cut, in bytes. */
+  /** Original length in bytes, before truncation. */
   readonly length: number;
 }
 
 const ETH_P_ALL = 3;
 const SO_TIMESTAMP = 29;
 const PACKET_STATISTICS = 6;
-/** The kernel keeps so many bytes for a reader that is behind. */
+/** Socket receive buffer size, which determines how far the reader can fall behind. */
 const bufferBytes = 16 * 1024 * 1024;
-/** Where struct msghdr and what it points to lie in one piece of memory, for 64-bit Linux. */
+/** Offsets in the buffer that holds struct msghdr and everything it points to (64-bit Linux layout). */
 const at = { nameLength: 8, controlLength: 40, iovec: 56, name: 72, control: 96, data: 128 } as const;
 
-/** Receives the packets of all links in a network namespace. It keeps the namespace alive until it is closed. */
+/** Captures packets on all links in a network namespace. Keeps the namespace alive until closed. */
 export class PacketCapture {
   readonly #fd: number;
   readonly #memory = sys.fixedMemory(at.data + snapLength);
 
-  /** With `ports`, only TCP, UDP and SCTP from or to one of them. Throws KernelError. */
+  /** If `ports` is non-empty, captures only TCP, UDP and SCTP on those ports. Throws KernelError. */
   constructor(netns: string, ports: readonly number[]) {
-    // Without a protocol, the socket gets nothing until it has its filter.
+    // Protocol 0 keeps the socket from receiving anything until we attach the filter and bind it.
     this.#fd = inNetnsAt(netns, () => sys.socket(AF_PACKET, sys.SOCK_DGRAM | sys.SOCK_NONBLOCK, 0));
     try {
       if (ports.length > 0) sys.attachFilter(this.#fd, encodeBpf(portFilter(ports)));
@@ -56,7 +56,7 @@ export class PacketCapture {
     bytes.writeBigUInt64LE(BigInt(snapLength), at.iovec + 8);
   }
 
-  /** Returns the next packet, or undefined if none waits. Its buffers are valid until the next call. Throws KernelError. */
+  /** Returns the next queued packet, if any. Its buffers are reused by the next call. Throws KernelError. */
   next(): CapturedPacket | undefined {
     const { bytes } = this.#memory;
     bytes.writeUInt32LE(at.control - at.name, at.nameLength);
@@ -65,10 +65,10 @@ export class PacketCapture {
     try {
       length = sys.recvmsgNow(this.#fd, bytes, sys.MSG_TRUNC);
     } catch (error) {
-      if (!isKernelError(error, "ENETDOWN")) throw error; // other links go on
+      if (!isKernelError(error, "ENETDOWN")) throw error; // not fatal
     }
     if (length === undefined) return undefined;
-    // The control message has a header of 16 bytes, and then a struct timeval.
+    // The control message is a 16-byte header followed by a struct timeval.
     const time =
       Number(bytes.readBigInt64LE(at.control + 16)) * 1e6 + Number(bytes.readBigInt64LE(at.control + 24));
     return {
@@ -79,7 +79,7 @@ export class PacketCapture {
     };
   }
 
-  /** Returns how many packets the kernel has dropped since the last call, because the reader was behind. Throws KernelError. */
+  /** Returns the number of packets dropped due to a full buffer since the last call. Throws KernelError. */
   drops(): number {
     return sys.getsockopt(this.#fd, SOL_PACKET, PACKET_STATISTICS, 8).readUInt32LE(4);
   }
@@ -89,7 +89,7 @@ export class PacketCapture {
   }
 }
 
-/** More opcodes of classic BPF. They load 16 bits, load the index register, and test bits. */
+/** Additional classic BPF opcodes: 16-bit loads, index register loads, and bit tests. */
 const more = {
   loadHalf: 0x28,
   loadHalfAfterIndex: 0x48,
@@ -100,7 +100,7 @@ const more = {
 /** SKF_AD_OFF + SKF_AD_PROTOCOL: the packet's EtherType. */
 const etherType = 0xffff_f000;
 
-/** Returns a filter for packets that begin with their IP header. A jump counts the instructions that it skips. */
+/** Builds a port filter for packets that start at the IP header. Jump offsets are instructions to skip. */
 function portFilter(ports: readonly number[]): readonly BpfInstruction[] {
   const [accept, refuse] = [
     [bpf.return, 0, 0, snapLength],

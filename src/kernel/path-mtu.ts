@@ -3,38 +3,37 @@ import { isKernelError } from "./kernel-error.ts";
 import { socketAddress } from "./sockets.ts";
 import * as sys from "./syscalls.ts";
 
-/** The way from an address of this host to another host. */
+/** The network path from a local address to a remote host. */
 export interface Path {
   readonly from: IpAddress;
   readonly to: IpAddress;
-  /** The MTU of this host's link on the way, in bytes. */
+  /** MTU of the outgoing interface, in bytes. */
   readonly linkMtu: number;
 }
 
-/** Sends echo requests of different sizes to one host. The sizes are those of the IP packets, in bytes. */
+/** Sends ICMP echo requests of varying sizes to one host. Sizes are total IP packet lengths in bytes. */
 export interface Echoes {
-  /** Sends a request that must not be fragmented. It may be lost. */
+  /** Sends an echo request with fragmentation disabled, best effort. */
   request(size: number): void;
-  /** Returns the sizes of the requests whose answers have arrived since the last call. */
+  /** Returns the sizes of the echo replies received since the last call. */
   answered(): readonly number[];
 }
 
-/** How often a request is sent until it counts as too large. One of ten passes even if a third of all packets are lost. */
+/** Attempts before a size is considered too large. Ten is enough to tolerate 33% packet loss. */
 const tries = 10;
-/** Time between two tries, in ms. */
+/** Delay between attempts. */
 const intervalMs = 50;
-/** How long the last answer may take, in ms. */
+/** How long to wait for replies after the final attempt. */
 const lastAnswerTimeoutMs = 500;
-/** Time between two reads of the answers, in ms. */
+/** How often to poll for replies. */
 const stepMs = 10;
-/** How many sizes are tried at the same time. */
+/** Number of sizes to probe in parallel. */
 const sizesAtOnce = 16;
 
 /**
- * Returns the size in bytes of the largest IP packet that travels to another host without being fragmented. Routers that
- * drop larger packets may do so without a word, so this host asks by ICMP echo requests. Returns undefined if the host
- * answers none, for example because a firewall drops them. Throws KernelError if this host cannot ask, and the signal's
- * reason.
+ * Returns the path MTU to another host, in bytes. Probes with ICMP echo requests, because routers may drop
+ * oversized packets silently. Returns undefined if no probe gets a reply, for example because of a firewall.
+ * Throws KernelError if the socket can't be set up, or the signal's abort reason.
  */
 export async function findPathMtu(
   path: Path,
@@ -49,10 +48,10 @@ export async function findPathMtu(
   }
 }
 
-/** The size of an echo that only asks whether a host is there, in bytes, and how long its answer may take, in ms. */
+/** Packet size and timeout for a plain reachability ping. */
 const ping = { bytes: 84, timeoutMs: 1000 };
 
-/** Whether a host answers one ICMP echo request. Throws KernelError if this host cannot ask. */
+/** Whether a host replies to a single ping. Throws KernelError if the socket can't be set up. */
 export async function answersEcho(
   to: IpAddress,
   { clock, random }: { readonly clock: Pick<Clock, "sleep">; readonly random: Random },
@@ -68,8 +67,8 @@ export async function answersEcho(
 }
 
 /**
- * Returns the largest size of at most `most` bytes that is answered. Undefined if there is none of at least 1280 bytes, which
- * pass everywhere (RFC 8200 §5): firewalls that let only small echoes through say nothing about the path.
+ * Returns the largest size up to `most` that gets a reply. Returns undefined if even 1280 bytes fails. Every
+ * path should carry that size (RFC 8200 §5), so a failure suggests a firewall rather than a low MTU.
  */
 export async function largestEcho(
   echoes: Echoes,
@@ -78,20 +77,20 @@ export async function largestEcho(
   signal?: AbortSignal,
 ): Promise<number | undefined> {
   if ((await largestOf([most], echoes, clock, signal)) === most) return most;
-  let answered = leastMtu.ipv6 - 1; // not yet in truth
+  let answered = leastMtu.ipv6 - 1; // a sentinel
   let tooLarge = most;
   while (tooLarge - answered > 1) {
     const step = Math.ceil((tooLarge - answered - 1) / sizesAtOnce);
     const sizes: number[] = [];
     for (let size = answered + 1; size < tooLarge; size += step) sizes.push(size);
-    sizes.push(most); // again, because the path may have been interrupted until now
+    sizes.push(most); // retry the maximum in case the path was briefly down
     answered = (await largestOf(sizes, echoes, clock, signal)) ?? answered;
     tooLarge = sizes.find((size) => size > answered) ?? tooLarge;
   }
   return answered < leastMtu.ipv6 ? undefined : answered;
 }
 
-/** Returns the largest of `sizes` that is answered. They ascend. Undefined if none is. */
+/** Returns the largest of `sizes` (sorted ascending) that gets a reply, or undefined if none does. */
 async function largestOf(
   sizes: readonly number[],
   echoes: Echoes,
@@ -106,15 +105,15 @@ async function largestOf(
     const end = clock.monotonic() + (sent < tries ? intervalMs : lastAnswerTimeoutMs);
     for (let isOver = false; !isOver && largest !== sizes.at(-1); ) {
       await clock.sleep(stepMs, signal);
-      isOver = clock.monotonic() >= end; // before the read: after a pause of this process, the answers wait in the socket
-      const answered = echoes.answered().filter((size) => sizes.includes(size)); // some hosts shorten their answers
+      isOver = clock.monotonic() >= end; // check before reading, so that a process stall doesn't miss replies
+      const answered = echoes.answered().filter((size) => sizes.includes(size)); // some hosts truncate replies
       if (answered.length > 0) largest = Math.max(largest ?? 0, ...answered);
     }
   }
   return largest;
 }
 
-/** What ICMP and ICMPv6 need: RFC 792, RFC 4443 §4, and include/uapi/linux/{in,in6}.h for the socket's options. */
+/** Per-family ICMP constants (RFC 792, RFC 4443 §4) and socket options (include/uapi/linux/{in,in6}.h). */
 const families = {
   4: { domain: sys.AF_INET, protocol: 1, level: 0, mtuDiscover: 10, ipBytes: 20, request: 8, reply: 0 },
   6: {
@@ -127,16 +126,16 @@ const families = {
     reply: 129,
   },
 } as const;
-/** Packets are never fragmented, whatever the kernel has heard about the path (IP_PMTUDISC_PROBE, IPV6_PMTUDISC_PROBE). */
+/** IP_PMTUDISC_PROBE and IPV6_PMTUDISC_PROBE: never fragment, and ignore the cached path MTU. */
 const neverFragment = 3;
-/** Size of the type, the code and the checksum, in bytes. */
+/** Combined size of the ICMP type, code and checksum fields. */
 const headerBytes = 4;
 
-/** A raw socket that exchanges echoes with one host. */
+/** A raw ICMP socket for pinging one host. */
 class EchoSocket implements Echoes {
   readonly #fd: number;
   readonly #family: (typeof families)[4 | 6];
-  /** Random bytes that follow the checksum of each request. No other machine knows them, so none can forge an answer. */
+  /** Random payload included in each request, so that off-path hosts can't forge a reply. */
   readonly #content: Buffer;
   readonly #received: Buffer;
 
@@ -162,14 +161,14 @@ class EchoSocket implements Echoes {
       Buffer.of(request, 0, 0, 0),
       this.#content.subarray(0, size - ipBytes - headerBytes),
     ]);
-    message.writeUInt16BE(internetChecksum(message), 2); // the kernel writes that of ICMPv6
+    message.writeUInt16BE(internetChecksum(message), 2); // the kernel sets it for ICMPv6
     lostIfRefused(() => sys.sendNow(this.#fd, message, message.length));
   }
 
   answered(): readonly number[] {
     const { domain, reply, ipBytes } = this.#family;
     const sizes: number[] = [];
-    // A stranger's flood could keep the socket full for ever.
+    // Bound the loop, since a packet flood could keep the socket readable forever.
     for (let count = 0; count < 1000; count++) {
       const length = lostIfRefused(() => sys.recvNow(this.#fd, this.#received, "echoes"));
       if (length === undefined) break;
@@ -188,7 +187,7 @@ class EchoSocket implements Echoes {
   }
 }
 
-/** Returns undefined instead of the kernel's refusal, such as EMSGSIZE for the link or EPERM of a firewall: a packet is lost. */
+/** Treats kernel errors, such as EMSGSIZE or a firewall's EPERM, as packet loss and returns undefined. */
 function lostIfRefused(call: () => number | undefined): number | undefined {
   try {
     return call();
@@ -198,7 +197,7 @@ function lostIfRefused(call: () => number | undefined): number | undefined {
   }
 }
 
-/** The checksum of RFC 1071. */
+/** Computes the Internet checksum (RFC 1071). */
 export function internetChecksum(bytes: Buffer): number {
   let sum = 0;
   for (let i = 0; i < bytes.length; i++) sum += i % 2 === 0 ? (bytes[i] ?? 0) << 8 : (bytes[i] ?? 0);

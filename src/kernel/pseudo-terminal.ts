@@ -1,12 +1,12 @@
 import type { TerminalSize } from "../core/index.ts";
 import * as sys from "./syscalls.ts";
 
-/** struct termios begins with four words of flags: input, output, control and local (include/uapi/asm-generic/termbits.h). */
+/** Buffer size and c_iflag/c_lflag offsets for struct termios (include/uapi/asm-generic/termbits.h). */
 const termios = { bytes: 64, inputFlagsAt: 0, localFlagsAt: 12 } as const;
 
 /**
- * Opens a pseudoterminal (pty(7)) that passes its input on as it is, without an echo. The master does not block. The caller closes both
- * descriptors. Throws KernelError.
+ * Opens a pseudoterminal (pty(7)) with input processing and echo disabled. The master is non-blocking. The
+ * caller must close both descriptors. Throws KernelError.
  */
 export function openPseudoTerminal(size: TerminalSize): { readonly master: number; readonly slave: number } {
   const master = sys.open("/dev/ptmx", sys.O_RDWR | sys.O_NOCTTY | sys.O_NONBLOCK);
@@ -26,7 +26,7 @@ export function openPseudoTerminal(size: TerminalSize): { readonly master: numbe
   }
 }
 
-/** Throws KernelError. */
+/** Sets a terminal's window size. Throws KernelError. */
 export function setTerminalSize(fd: number, { columns, rows }: TerminalSize): void {
   const winsize = Buffer.alloc(8);
   winsize.writeUInt16LE(rows, 0);

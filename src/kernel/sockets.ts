@@ -11,12 +11,13 @@ function abstractAddress(name: string): Buffer {
   return address;
 }
 
-/** Size of the path in struct sockaddr_un, including its NUL, in bytes. */
+/** Size of sun_path in struct sockaddr_un, including the trailing NUL. */
 const longestPath = 108;
 
 /**
- * Sends one datagram to a unix socket of this namespace. `address` is an absolute path, or `@` and an abstract name.
- * Blocks while the receiver's queue is full. Throws KernelError, and RangeError for an invalid or too long address.
+ * Sends a datagram to a Unix socket in the current namespace. `address` is an absolute path, or an abstract
+ * name prefixed with `@`. Blocks while the receiver's queue is full. Throws KernelError, or RangeError if the
+ * address is invalid or too long.
  */
 export function sendUnixDatagram(address: string, datagram: Uint8Array): void {
   const isAbstract = address.startsWith("@");
@@ -41,8 +42,8 @@ function pathAddress(path: string): Buffer {
 }
 
 /**
- * Opens a UDP socket and a TCP socket in a namespace, both non-blocking and bound to the same IPv4 address and port.
- * The TCP socket does not listen yet. Throws KernelError; no socket stays open then.
+ * Opens non-blocking UDP and TCP sockets in a namespace, bound to the same IPv4 address and port. The TCP
+ * socket is not yet listening. On failure, closes both and throws KernelError.
  */
 export function openUdpAndTcp(
   netnsPath: string,
@@ -67,9 +68,7 @@ export function openUdpAndTcp(
   });
 }
 
-/**
- * Whether the interface `name` in the calling thread's namespace has the old wireless extensions. Throws KernelError.
- */
+/** Whether an interface in the current namespace has legacy wireless extensions. Throws KernelError. */
 export function isWireless(name: string): boolean {
   const fd = sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0);
   try {
@@ -92,7 +91,9 @@ export function isMappedIpv4(bytes: Buffer): boolean {
   );
 }
 
-/** Encodes a struct sockaddr_in (16 bytes) or sockaddr_in6 (28 bytes), see include/uapi/linux/in.h and in6.h. */
+/**
+ * Encodes a struct sockaddr_in (16 bytes) or sockaddr_in6 (28 bytes), see include/uapi/linux/in.h and in6.h.
+ */
 export function socketAddress(address: IpAddress, port: number): Buffer {
   const bytes = Buffer.alloc(isIpv4(address) ? 16 : sockaddrIn6Bytes);
   bytes.writeUInt16LE(isIpv4(address) ? sys.AF_INET : sys.AF_INET6, 0);
@@ -104,33 +105,33 @@ export function socketAddress(address: IpAddress, port: number): Buffer {
 /** The remote end of a client socket. */
 export interface Peer {
   readonly address: IpAddress;
-  /** The interface through which a link-local address is reached, by its name in the socket's namespace. */
+  /** Interface name, in the socket's namespace, for reaching a link-local address. */
   readonly zone?: string;
   readonly port: number;
-  /** The socket's own address. Default: the kernel chooses. */
+  /** Source address to bind to. By default, the kernel picks one. */
   readonly source?: IpAddress;
 }
 
 /**
- * Opens a non-blocking UDP socket in the namespace at `netnsPath` and connects it to `peer`. The kernel chooses a
- * random source port. The socket receives datagrams from the peer only, and fails with ECONNREFUSED when no program
- * listens there. Throws KernelError; no socket stays open then.
+ * Opens a non-blocking UDP socket in the namespace at `netnsPath` and connects it to `peer` from a random
+ * source port. It only receives datagrams from the peer, and reports ECONNREFUSED if nothing is listening
+ * there. On failure, closes the socket and throws KernelError.
  */
 export function openUdpTo(netnsPath: string, peer: Peer): number {
   return connectOrClose(openClient(netnsPath, sys.SOCK_DGRAM, peer), peer);
 }
 
 /**
- * Opens a non-blocking TCP socket in the namespace at `netnsPath`, for a connection to `peer`. The caller connects it.
- * The connection is made in the socket's namespace, whatever namespace the caller is in. Throws KernelError.
+ * Opens a non-blocking TCP socket in the namespace at `netnsPath`, for the caller to connect to `peer`. The
+ * connection uses the socket's namespace regardless of the caller's. Throws KernelError.
  */
 export function openTcpFor(netnsPath: string, peer: Peer): number {
   return openClient(netnsPath, sys.SOCK_STREAM, peer);
 }
 
 /**
- * Opens a socket as {@link openTcpFor} does, and begins to connect it. Reads and writes wait for the connection, and report
- * its failure. Throws KernelError; no socket stays open then.
+ * Like {@link openTcpFor}, but also starts connecting. Connection errors surface on later reads and writes.
+ * On an immediate failure, closes the socket and throws KernelError.
  */
 export function openTcpTo(netnsPath: string, peer: Peer): number {
   return connectOrClose(openTcpFor(netnsPath, peer), peer);
@@ -146,9 +147,7 @@ function connectOrClose(fd: number, peer: Peer): number {
   }
 }
 
-/**
- * Sends one datagram to the peer of the connected socket `fd`. Throws KernelError, EAGAIN when the send buffer is full.
- */
+/** Sends a datagram on a connected socket. Throws KernelError (EAGAIN if the send buffer is full). */
 export function sendDatagram(fd: number, datagram: Uint8Array): void {
   sys.send(fd, datagram, "send", `fd ${fd}`);
 }
@@ -157,7 +156,7 @@ function openClient(netnsPath: string, type: number, { address, zone, source }: 
   const domain = familyOf(address) === 4 ? sys.AF_INET : sys.AF_INET6;
   const fd = inNetnsAt(netnsPath, () => sys.socket(domain, type | sys.SOCK_NONBLOCK, 0));
   try {
-    // The kernel looks the name up in the socket's namespace. The address then needs no scope id.
+    // The kernel resolves the interface name in the socket's namespace, so no scope ID is needed.
     if (zone !== undefined)
       sys.setsockoptBytes(fd, sys.SOL_SOCKET, sys.SO_BINDTODEVICE, Buffer.from(`${zone}\0`));
     if (source !== undefined) sys.bind(fd, socketAddress(source, 0), source);

@@ -1,11 +1,11 @@
-// All system calls are in this one long file on purpose. Other threads wait for the threads that load it, and ten small
-// files took 10 % more processor time to load.
+// All system calls deliberately live in this one file. Other threads wait while a worker thread loads it, and
+// splitting it into ten files cost 10% more CPU time at load.
 
 import { protocolNumbers } from "../core/index.ts";
 import { KernelError } from "./kernel-error.ts";
 import { koffi, koffiIsLoaded } from "./koffi-loading.ts";
 
-// Asynchronous calls run on koffi's own threads. Its default of 256 calls at once is too low for a large teardown.
+// Async calls run on koffi's threads. Its default of 256 concurrent calls is too low for a large teardown.
 koffi.config({ max_async_calls: 4096 });
 
 const libc = koffi.load("libc.so.6");
@@ -20,7 +20,7 @@ const raw = {
   getsockname: libc.func("int getsockname(int fd, void *addr, _Inout_ uint32_t *length)"),
   setsockopt: libc.func("int setsockopt(int fd, int level, int name, const void *value, uint32_t length)"),
   getsockopt: libc.func("int getsockopt(int fd, int level, int name, void *value, _Inout_ uint32_t *length)"),
-  /** Like `getsockopt`, with a buffer for the length: koffi would have to copy an array. */
+  /** Like `getsockopt`, but takes the length in a buffer so that koffi need not copy an array. */
   getsockoptHere: libc.func("int getsockopt(int fd, int level, int name, void *value, void *length)"),
   send: libc.func("intptr_t send(int fd, const void *buffer, size_t length, int flags)"),
   recv: libc.func("intptr_t recv(int fd, void *buffer, size_t length, int flags)"),
@@ -57,7 +57,7 @@ const raw = {
   clone: libc.func("int clone(void *function, uintptr_t stack, int flags, uintptr_t argument)"),
   kill: libc.func("int kill(int pid, int signal)"),
   waitpid: libc.func("int waitpid(int pid, void *status, int options)"),
-  // For system calls that have no function in older C libraries.
+  // For system calls that have no wrapper in older versions of libc.
   syscall: libc.func("long syscall(long number, ...)"),
 };
 
@@ -68,7 +68,7 @@ function check(result: number, call: string, object: string): number {
   return result;
 }
 
-/** Constants of socket(7) (include/linux/socket.h, include/linux/net.h, include/uapi/asm-generic/socket.h). */
+/** socket(7) constants (include/linux/{socket,net}.h, include/uapi/asm-generic/socket.h). */
 export const AF_UNIX = 1;
 export const AF_INET = 2;
 export const AF_INET6 = 10;
@@ -77,7 +77,7 @@ export const SOCK_STREAM = 1;
 export const SOCK_DGRAM = 2;
 export const SOCK_RAW = 3;
 export const SOCK_SEQPACKET = 5;
-/** For {@link shutdown}: ends the sending half of a connection, or both halves. */
+/** Modes for {@link shutdown}: close the write side of a connection, or both sides. */
 export const SHUT_WR = 1;
 export const SHUT_RDWR = 2;
 export const SOCK_CLOEXEC = 0o2000000;
@@ -110,14 +110,14 @@ export const TCP_MAXSEG = 2;
 export const TCP_KEEPIDLE = 4;
 export const TCP_USER_TIMEOUT = 18;
 export const IP_PKTINFO = 8;
-/** Lets a socket bind an address that the host lacks. Works for IPv6 too. */
+/** Lets a socket bind to a nonlocal address. Also works for IPv6. */
 export const IP_FREEBIND = 15;
 /** Lets a socket receive from all IPv4 multicast groups that the host has joined. */
 export const IP_MULTICAST_ALL = 49;
 export const IPV6_V6ONLY = 26;
 export const IPV6_RECVPKTINFO = 49;
 export const IPV6_PKTINFO = 50;
-/** Constants of epoll(7) (include/uapi/linux/eventpoll.h). */
+/** epoll(7) constants (include/uapi/linux/eventpoll.h). */
 export const EPOLLIN = 0x1;
 export const EPOLLOUT = 0x4;
 export const EPOLLERR = 0x8;
@@ -125,7 +125,7 @@ export const EPOLLHUP = 0x10;
 export const EPOLL_CTL_ADD = 1;
 export const EPOLL_CTL_DEL = 2;
 export const EPOLL_CTL_MOD = 3;
-/** Size of struct epoll_event, and offset of its data, in bytes. The struct is packed on x86-64 only. */
+/** Size and data offset of struct epoll_event, in bytes. The struct is packed only on x86-64. */
 export const epollEventBytes = process.arch === "x64" ? 12 : 16;
 export const epollDataOffset = process.arch === "x64" ? 4 : 8;
 export const O_RDONLY = 0;
@@ -154,18 +154,18 @@ export const MS_REC = 16_384;
 export const MS_PRIVATE = 1 << 18;
 export const MNT_DETACH = 2;
 export const UMOUNT_NOFOLLOW = 8;
-/** Operations of flock(2). */
+/** flock(2) operations. */
 export const LOCK_EX = 2;
 export const LOCK_NB = 4;
 export const POLLIN = 1;
-/** Constants of signal(2). */
+/** signal(2) constants. */
 const SIGCHLD = 17;
 const SIGKILL = 9;
 const SIG_IGN = 1;
 const SIG_SETMASK = 2;
 /** Lets waitpid(2) wait for a child that sends no SIGCHLD. */
 const WALL = 0x40000000;
-/** Constants of fcntl(2). */
+/** fcntl(2) constants. */
 const F_SETFD = 2;
 const FD_CLOEXEC = 1;
 /** ioctl(2) request for the protocol name of a wireless link (include/uapi/linux/wireless.h). */
@@ -180,15 +180,15 @@ const terminalRequests = {
 } as const;
 /** ioctl(2) request for the user namespace that owns a namespace (include/uapi/linux/nsfs.h). */
 const NS_GET_USERNS = 0xb701;
-/** Numbers of system calls, the same on all architectures that Node supports. */
+/** System call numbers. These are the same on every architecture that Node supports. */
 const SYS_open_tree = 428;
 const SYS_move_mount = 429;
 const SYS_openat2 = 437;
-/** Constants of open_tree(2) and move_mount(2). */
+/** open_tree(2) and move_mount(2) constants. */
 const AT_FDCWD = -100;
 const OPEN_TREE_CLONE = 1;
 const MOVE_MOUNT_F_EMPTY_PATH = 4;
-/** Flags of openat2(2). */
+/** openat2(2) flags. */
 const RESOLVE_NO_MAGICLINKS = 0x2n;
 const RESOLVE_IN_ROOT = 0x10n;
 
@@ -199,8 +199,8 @@ export function socket(domain: number, type: number, protocol: number): number {
 }
 
 /**
- * Binds `fd` to an encoded sockaddr. `object` describes the address in an error; a function is called only if there is
- * one. Throws KernelError.
+ * Binds `fd` to an encoded sockaddr. `object` describes the address in error messages; pass a function to
+ * build the description lazily. Throws KernelError.
  */
 export function bind(fd: number, address: Uint8Array, object: string | (() => string)): void {
   const result = raw.bind(fd, address, address.length);
@@ -212,7 +212,7 @@ export function connect(fd: number, address: Uint8Array, object: string): void {
   check(raw.connect(fd, address, address.length), "connect", object);
 }
 
-/** Makes a stream socket listen. Throws KernelError. */
+/** Starts listening on a stream socket. Throws KernelError. */
 export function listen(fd: number, backlog: number): void {
   const result = raw.listen(fd, backlog);
   if (result < 0) check(result, "listen", `fd ${fd}`);
@@ -226,7 +226,7 @@ export function getsockname(fd: number): Buffer {
   return address.subarray(0, length[0]);
 }
 
-/** Buffer for the value of an option, used again by each call. */
+/** Scratch buffer for socket option values, reused across calls. */
 const optionValue = Buffer.alloc(4);
 
 /** Sets a socket option of type int. Throws KernelError. */
@@ -269,14 +269,14 @@ export function getsockoptNumber(fd: number, level: number, name: number): numbe
 }
 
 /**
- * Sends `buffer` and waits until the kernel has accepted it. `call` and `object` describe the request in an error.
- * Throws KernelError.
+ * Sends `buffer`, blocking until the kernel accepts it. `call` and `object` describe the request in error
+ * messages. Throws KernelError.
  */
 export function send(fd: number, buffer: Uint8Array, call: string, object: string): number {
   return check(raw.send(fd, buffer, buffer.length, 0), call, object);
 }
 
-/** Like {@link send}, but on another thread. For requests during which the kernel sleeps. Rejects with KernelError. */
+/** Runs {@link send} off-thread, for requests that block in the kernel. Rejects with KernelError. */
 export function sendAsync(fd: number, buffer: Uint8Array, call: string, object: string): Promise<number> {
   return onOtherThread(raw.send, [fd, buffer, buffer.length, 0], call, object);
 }
@@ -290,7 +290,7 @@ function onOtherThread(
   return new Promise((resolve, reject) => {
     func.async(...args, (error: unknown, result: number) => {
       if (error) reject(error);
-      // koffi copies errno from its own thread to the thread of the callback.
+      // koffi propagates errno from its worker thread to the thread that runs the callback.
       else if (result < 0) reject(new KernelError({ errno: koffi.errno(), call, object }));
       else resolve(result);
     });
@@ -298,8 +298,8 @@ function onOtherThread(
 }
 
 /**
- * Receives one datagram and returns its length. With MSG_TRUNC in `flags`, this is the length before truncation. Throws
- * KernelError.
+ * Receives one datagram and returns its length. With MSG_TRUNC in `flags`, this is the length before
+ * truncation. Throws KernelError.
  */
 export function recv(fd: number, buffer: Uint8Array, flags: number, object: string): number {
   return check(raw.recv(fd, buffer, buffer.length, flags), "recv", object);
@@ -310,51 +310,46 @@ const EINTR = 4;
 const EAGAIN = 11;
 const EINPROGRESS = 115;
 
-/** Like {@link recv}, but does not wait: returns undefined when there is no datagram. Throws KernelError. */
+/** Non-blocking {@link recv}. Returns undefined if no datagram is queued. Throws KernelError. */
 export function recvNow(fd: number, buffer: Uint8Array, object: string, flags = 0): number | undefined {
   const length = raw.recv(fd, buffer, buffer.length, MSG_DONTWAIT | flags);
   return length < 0 && koffi.errno() === EAGAIN ? undefined : check(length, "recv", object);
 }
 
 /**
- * Removes `length` bytes from the queue of a TCP socket without copying them. The caller must have seen them with
- * MSG_PEEK. Throws KernelError.
+ * Drops `length` bytes from a TCP socket's receive queue without copying them. The caller must already have
+ * read them with MSG_PEEK. Throws KernelError.
  */
 export function discard(fd: number, length: number): void {
   let left = length;
   while (left > 0) {
     const taken = checkFd(raw.recv(fd, null, left, MSG_TRUNC | MSG_DONTWAIT), "recv", fd);
-    if (taken === 0) return; // end of the connection, which cannot come before the seen bytes
+    if (taken === 0) return; // EOF, which cannot precede bytes that were already peeked
     left -= taken;
   }
 }
 
 /**
- * Sends as many of the first `length` bytes as the kernel accepts without waiting, and returns their number. Returns
- * undefined if it accepts none. Throws KernelError.
+ * Sends up to `length` bytes without blocking. Returns the number of bytes sent, or undefined if the send
+ * buffer is full. Throws KernelError.
  */
 export function sendNow(fd: number, buffer: Uint8Array, length: number): number | undefined {
   return nowOrNever(raw.send(fd, buffer, length, MSG_DONTWAIT | MSG_NOSIGNAL), "send", fd);
 }
 
-/**
- * Receives one datagram into the buffers of a struct msghdr. Returns undefined when there is none. Throws KernelError.
- */
+/** Receives one datagram into a struct msghdr, or returns undefined on EAGAIN. Throws KernelError. */
 export function recvmsgNow(fd: number, header: Uint8Array, flags = 0): number | undefined {
   return nowOrNever(raw.recvmsg(fd, header, flags | MSG_DONTWAIT), "recvmsg", fd);
 }
 
-/**
- * Sends the datagram that a struct msghdr describes. Returns undefined when the send buffer is full. Throws
- * KernelError.
- */
+/** Sends one datagram from a struct msghdr. Returns undefined if it would block. Throws KernelError. */
 export function sendmsgNow(fd: number, header: Uint8Array): number | undefined {
   return nowOrNever(raw.sendmsg(fd, header, MSG_DONTWAIT | MSG_NOSIGNAL), "sendmsg", fd);
 }
 
 /**
- * Accepts a connection. The new socket is non-blocking and close-on-exec. Returns undefined when no connection waits.
- * Throws KernelError.
+ * Accepts a connection as a non-blocking, close-on-exec socket. Returns undefined if no connection is
+ * pending. Throws KernelError.
  */
 export function acceptNow(fd: number): number | undefined {
   return nowOrNever(raw.accept4(fd, null, null, SOCK_CLOEXEC | SOCK_NONBLOCK), "accept4", fd);
@@ -362,15 +357,15 @@ export function acceptNow(fd: number): number | undefined {
 
 const peerLength = Buffer.alloc(4);
 
-/** Like {@link acceptNow}, but also writes the client's sockaddr into `peer`, cut to the size of `peer`. */
+/** Like {@link acceptNow}, but also writes the client's sockaddr to `peer`, truncated to fit. */
 export function acceptFromNow(fd: number, peer: Uint8Array): number | undefined {
   peerLength.writeUInt32LE(peer.length);
   return nowOrNever(raw.accept4(fd, peer, peerLength, SOCK_CLOEXEC | SOCK_NONBLOCK), "accept4", fd);
 }
 
 /**
- * Connects a non-blocking socket. Returns false while the connection is in progress: once the socket is writable,
- * SO_ERROR has the result. Throws KernelError.
+ * Connects a non-blocking socket. Returns false if the connection is still in progress; read SO_ERROR for the
+ * result once the socket becomes writable. Throws KernelError.
  */
 export function connectNow(fd: number, address: Uint8Array, object: string): boolean {
   const result = raw.connect(fd, address, address.length);
@@ -379,7 +374,7 @@ export function connectNow(fd: number, address: Uint8Array, object: string): boo
   return true;
 }
 
-/** Ends a connection, or one half of it. Throws KernelError. */
+/** Shuts down one or both directions of a connection. Throws KernelError. */
 export function shutdown(fd: number, how: number): void {
   check(raw.shutdown(fd, how), "shutdown", `fd ${fd}`);
 }
@@ -388,37 +383,34 @@ function nowOrNever(result: number, call: string, fd: number): number | undefine
   return result < 0 && koffi.errno() === EAGAIN ? undefined : checkFd(result, call, fd);
 }
 
-/** Like {@link check}, for frequent calls: creates the text for the error only if there is one. */
+/** Like {@link check}, for hot paths: builds the error string only on failure. */
 function checkFd(result: number, call: string, fd: number): number {
   return result < 0 ? check(result, call, `fd ${fd}`) : result;
 }
 
 /**
- * Allocates memory that does not move, for structs that point to it. The address is valid as long as `bytes` is
+ * Allocates pinned memory that C structs can point to. The address stays valid as long as `bytes` is
  * referenced.
  */
 export function fixedMemory(length: number): { readonly bytes: Buffer; readonly address: bigint } {
-  // The garbage collector may move small arrays, but not a buffer with an ArrayBuffer of its own.
+  // The garbage collector may move small arrays, but not a buffer backed by its own ArrayBuffer.
   const bytes = Buffer.from(new ArrayBuffer(length));
   return { bytes, address: koffi.address(bytes) };
 }
 
-/** Creates an epoll(7) instance, close-on-exec. Throws KernelError. */
+/** Creates a close-on-exec epoll(7) instance. Throws KernelError. */
 export function epollCreate(): number {
   return check(raw.epoll_create1(O_CLOEXEC), "epoll_create1", "");
 }
 
-/**
- * Adds, changes or removes a descriptor that an epoll instance watches. `event` is a struct epoll_event. Throws
- * KernelError.
- */
+/** Adds, modifies or removes an epoll watch. `event` is a struct epoll_event. Throws KernelError. */
 export function epollControl(epollFd: number, operation: number, fd: number, event: Uint8Array): void {
   checkFd(raw.epoll_ctl(epollFd, operation, fd, event), "epoll_ctl", fd);
 }
 
 /**
- * Waits until a watched descriptor is ready, at most `timeoutMs` (-1: no limit). Writes one struct epoll_event for each
- * ready descriptor and returns their number. Returns 0 after a timeout or a signal. Throws KernelError.
+ * Waits up to `timeoutMs` (-1 for no limit) for a watched descriptor to become ready. Writes one struct
+ * epoll_event per ready descriptor and returns the count, or 0 on a timeout or signal. Throws KernelError.
  */
 export function epollWait(epollFd: number, events: Uint8Array, timeoutMs: number): number {
   const count = Math.floor(events.length / epollEventBytes);
@@ -427,24 +419,25 @@ export function epollWait(epollFd: number, events: Uint8Array, timeoutMs: number
 }
 
 /**
- * Creates an eventfd(2), by which one thread wakes another: a write of 8 bytes makes it readable. Non-blocking and
- * close-on-exec. Throws KernelError.
+ * Creates a non-blocking, close-on-exec eventfd(2) for waking another thread. An 8-byte write makes it
+ * readable. Throws KernelError.
  */
 export function eventfd(): number {
   return check(raw.eventfd(0, O_CLOEXEC | SOCK_NONBLOCK), "eventfd", "");
 }
 
 /**
- * Grows the process's descriptor table in one step, so that it can hold `highest`. Otherwise the table doubles whenever
- * it is full, and a process with threads waits for an RCU grace period (5 to 20 ms) each time. Does nothing if the limit
- * of open files is lower.
+ * Grows the process's file descriptor table in one step to fit `highest`. Otherwise the table doubles each
+ * time it fills up, and every resize costs a multithreaded process an RCU grace period (5 to 20 ms). Does
+ * nothing if `highest` exceeds the open file limit.
  */
 export function growDescriptorTable(highest: number): void {
-  // The call fails on purpose, so it opens and closes nothing. Linux grows the table before it checks the source (ksys_dup3 in fs/file.c).
+  // This call is meant to fail, so nothing is opened or closed. Linux grows the table before it validates the
+  // source descriptor (ksys_dup3 in fs/file.c).
   raw.dup2(-1, highest);
 }
 
-/** Like {@link growDescriptorTable}, but on another thread, so that no other work has to wait. */
+/** Runs {@link growDescriptorTable} off-thread to avoid blocking the event loop. */
 export function growDescriptorTableSlowly(highest: number): Promise<void> {
   return new Promise((resolve) => raw.dup2.async(-1, highest, () => resolve()));
 }
@@ -453,34 +446,28 @@ export function growDescriptorTableSlowly(highest: number): Promise<void> {
 export const pointerBytes: 4 | 8 = koffi.sizeof("void *") === 8 ? 8 : 4;
 
 /**
- * Returns the address of the memory of `bytes`, for structs that the kernel reads. The address is valid as long as
- * `bytes` is referenced. A number can hold it exactly: addresses have at most 53 bits, unless a program asks for higher
- * ones.
+ * Returns the memory address of `bytes`, for use in structs passed to the kernel. It stays valid as long as
+ * `bytes` is referenced. A number is precise enough, since addresses fit in 53 bits unless the process
+ * explicitly requests higher ones.
  */
 export function addressOf(bytes: Uint8Array | Uint32Array): number {
   return Number(koffi.address(bytes));
 }
 
-/**
- * Receives up to `count` waiting datagrams into an array of struct mmsghdr, and returns their number. Throws
- * KernelError.
- */
+/** Reads up to `count` queued datagrams into an mmsghdr array. Returns the count. Throws KernelError. */
 export function recvmmsgNow(fd: number, headers: Uint8Array, count: number): number {
   const received = raw.recvmmsg(fd, headers, count, MSG_DONTWAIT, null);
   return received < 0 && koffi.errno() === EAGAIN ? 0 : check(received, "recvmmsg", `fd ${fd}`);
 }
 
-/**
- * Sends the first `count` datagrams of an array of struct mmsghdr. Returns the number of sent datagrams, 0 if the
- * kernel refused the first.
- */
+/** Sends up to `count` datagrams from an mmsghdr array. Returns the number sent, or 0 on error. */
 export function sendmmsgNow(fd: number, headers: Uint8Array, count: number): number {
   return Math.max(0, raw.sendmmsg(fd, headers, count, MSG_DONTWAIT));
 }
 
 /**
- * Waits until one of `fds` is readable, at most `timeoutMs` (-1: no limit). Returns the readable ones, none after a
- * timeout. Throws KernelError.
+ * Waits up to `timeoutMs` (-1 for no limit) for any of `fds` to become readable. Returns the readable
+ * descriptors, or an empty array on timeout. Throws KernelError.
  */
 export function pollReadable(fds: readonly number[], timeoutMs: number): number[] {
   const set = Buffer.alloc(fds.length * 8);
@@ -495,7 +482,7 @@ export function pollReadable(fds: readonly number[], timeoutMs: number): number[
   return fds.filter((_fd, i) => set.readInt16LE(i * 8 + 6) !== 0);
 }
 
-/** Opens a file, close-on-exec. Throws KernelError. */
+/** Opens a file with O_CLOEXEC. Throws KernelError. */
 export function open(path: string, flags: number, mode = 0): number {
   return check(raw.open(path, flags | O_CLOEXEC, mode), "open", path);
 }
@@ -506,9 +493,9 @@ export function close(fd: number): void {
 }
 
 /**
- * Closes a file descriptor on another thread, for descriptors whose closing takes the kernel long: a packet socket
- * waits for an RCU grace period (10 to 20 ms). When the promise resolves, the number of the descriptor may be in use
- * again.
+ * Closes a file descriptor off-thread. Use this when close(2) is slow: a packet socket, for example, waits
+ * for an RCU grace period (10 to 20 ms). The descriptor number may already have been reused by the time the
+ * promise resolves.
  */
 export function closeSlowly(fd: number): Promise<void> {
   return new Promise((resolve) => {
@@ -517,58 +504,60 @@ export function closeSlowly(fd: number): Promise<void> {
   });
 }
 
-/** Creates a pipe, close-on-exec. Throws KernelError. */
+/** Creates a close-on-exec pipe. Throws KernelError. */
 export function pipe(): { readonly read: number; readonly write: number } {
   const fds = Buffer.alloc(8);
   check(raw.pipe2(fds, O_CLOEXEC), "pipe2", "");
   return { read: fds.readInt32LE(0), write: fds.readInt32LE(4) };
 }
 
-/** Locks or unlocks an open file (advisory). Throws KernelError, EWOULDBLOCK when another process has the lock. */
+/** Acquires or releases an advisory file lock. Throws KernelError (EWOULDBLOCK if already locked). */
 export function flock(fd: number, operation: number, path: string): void {
   check(raw.flock(fd, operation), "flock", path);
 }
 
-/** Moves the calling thread into the namespace of the descriptor `fd`. Throws KernelError. */
+/** Moves the calling thread into the namespace that `fd` refers to. Throws KernelError. */
 export function setns(fd: number, type: number, object: string): void {
   check(raw.setns(fd, type), "setns", object);
 }
 
-/** Moves the calling thread into new namespaces. `flags` selects their types (CLONE_NEW*). Throws KernelError. */
+/** Moves the calling thread into new namespaces selected by `flags` (CLONE_NEW*). Throws KernelError. */
 export function unshare(flags: number): void {
   check(raw.unshare(flags), "unshare", `flags 0x${flags.toString(16)}`);
 }
 
-/** How long an idle child lives if this process dies before it, in seconds. It keeps this process's locks that long. */
+/** Maximum lifetime of an idle child. If orphaned, it holds this process's locks until it exits. */
 const idleSeconds = 2;
 
 /**
- * Starts a child process in new namespaces (CLONE_NEW*) and returns its pid. It runs no program, only sleep(3). Call
- * {@link endIdleChild} at once after using it. Throws KernelError.
+ * Starts a child process in new namespaces (CLONE_NEW*) and returns its PID. The child never execs; it only
+ * calls sleep(3). Call {@link endIdleChild} as soon as you are done with it. Throws KernelError.
  */
 export function startIdleChild(namespaces: number): number {
   const stack = fixedMemory(65_536);
   const top = (stack.address + BigInt(stack.bytes.length)) & ~15n;
-  // The child inherits the blocked signals. A handler of Node would report the child's signal to this process.
+  // Block all signals so that the child inherits the mask. Otherwise Node's handlers would forward the
+  // child's signals to this process.
   const former = Buffer.alloc(128); // sigset_t
   raw.sigprocmask(SIG_SETMASK, Buffer.alloc(former.length, 0xff), former);
   try {
-    // With shared descriptors, the child has no copy that stays open. Without SIGCHLD, only endIdleChild() frees the pid.
+    // CLONE_FILES stops the child from holding copies of our descriptors open. Omitting SIGCHLD ensures that
+    // only `endIdleChild` reaps it.
     const pid = raw.clone(libc.symbol("sleep"), top, namespaces | CLONE_FILES, idleSeconds);
     return check(pid, "clone", `flags 0x${namespaces.toString(16)}`);
   } finally {
     raw.sigprocmask(SIG_SETMASK, former, null);
-    stack.bytes.fill(0); // keeps the garbage collector from freeing the stack before the child has its copy
+    stack.bytes.fill(0); // prevents the stack from being garbage collected before the child has its copy
   }
 }
 
-/** Kills a child of {@link startIdleChild} and waits for its end. */
+/** Kills and reaps a child started by {@link startIdleChild}. */
 export function endIdleChild(pid: number): void {
   raw.kill(pid, SIGKILL);
   while (raw.waitpid(pid, null, WALL) < 0 && koffi.errno() === EINTR);
 }
 
-/** Opens the user namespace that owns the namespace of the descriptor `fd`, close-on-exec. Throws KernelError. */
+/** Opens the user namespace that owns namespace `fd`, with O_CLOEXEC. Throws KernelError. */
 export function openOwningNamespace(fd: number, object: string): number {
   return check(raw.ioctl(fd, NS_GET_USERNS), "ioctl NS_GET_USERNS", object);
 }
@@ -584,24 +573,24 @@ export function mount(
   check(raw.mount(source, target, type, flags, data), "mount", target);
 }
 
-/** Like {@link mount}, but on another thread, because a network file system waits for its server. Rejects with KernelError. */
+/** Runs {@link mount} off-thread, since network file systems can block. Rejects with KernelError. */
 export async function mountSlowly(...args: Parameters<typeof mount>): Promise<void> {
   await onOtherThread(raw.mount, args, "mount", args[1]);
 }
 
-/** Writes all changes of the file system that holds `path` to its disk (syncfs(2)). Rejects with KernelError. */
+/** Flushes the file system containing `path` to disk (syncfs(2)). Rejects with KernelError. */
 export async function syncFileSystem(path: string): Promise<void> {
   const fd = open(path, O_RDONLY);
   await onOtherThread(raw.syncfs, [fd], "syncfs", path).finally(() => close(fd));
 }
 
-/** Opens a new bind mount of `path` that is attached nowhere, close-on-exec (open_tree(2)). Throws KernelError. */
+/** Returns a close-on-exec fd for a detached bind mount of `path` (open_tree(2)). Throws KernelError. */
 export function cloneMount(path: string): number {
   const args = ["int", AT_FDCWD, "const char *", path, "int", OPEN_TREE_CLONE | O_CLOEXEC];
   return check(Number(raw.syscall(SYS_open_tree, ...args)), "open_tree", path);
 }
 
-/** Attaches a mount of {@link cloneMount} at `target` (move_mount(2)). Throws KernelError. */
+/** Attaches a mount created by {@link cloneMount} at `target` (move_mount(2)). Throws KernelError. */
 export function attachMount(fd: number, target: string): void {
   const args = [
     "int",
@@ -628,14 +617,14 @@ export function setCloseOnExec(fd: number, closes: boolean): void {
   check(raw.fcntl(fd, F_SETFD, "int", closes ? FD_CLOEXEC : 0), "fcntl", `fd ${fd}`);
 }
 
-/** Whether the interface `name`, in the namespace of the socket `fd`, has the old wireless extensions (SIOCGIWNAME). */
+/** Whether an interface in the socket's namespace supports legacy Wireless Extensions (SIOCGIWNAME). */
 export function hasWirelessExtensions(fd: number, name: string): boolean {
-  const request = Buffer.alloc(32); // struct iwreq: 16 bytes for the name, then the answer
+  const request = Buffer.alloc(32); // struct iwreq: 16-byte name, then the result
   request.write(name.slice(0, 15), 0);
   return raw.ioctl(fd, SIOCGIWNAME, "void *", request) === 0;
 }
 
-/** Sends a request to a terminal. The kernel reads or fills `argument`. Throws KernelError. */
+/** Issues a terminal ioctl. The kernel reads or fills in `argument`. Throws KernelError. */
 export function controlTerminal(
   fd: number,
   request: keyof typeof terminalRequests,
@@ -645,17 +634,14 @@ export function controlTerminal(
 }
 
 /**
- * Attaches a classic BPF program, an array of struct sock_filter, to a socket. The socket then receives only datagrams
- * that the program accepts. Replaces a former program. Throws KernelError.
+ * Attaches a classic BPF program (an array of struct sock_filter) to a socket, replacing any previous filter.
+ * The socket then receives only datagrams that the program accepts. Throws KernelError.
  */
 export function attachFilter(fd: number, program: Uint8Array): void {
   setsockoptBytes(fd, SOL_SOCKET, SO_ATTACH_FILTER, filterProgram(program));
 }
 
-/**
- * Encodes struct sock_fprog: the number of instructions and their address. Keep `program` referenced while the result
- * is used.
- */
+/** Encodes a struct sock_fprog. It points into `program`, which must stay referenced while in use. */
 function filterProgram(program: Uint8Array): Buffer {
   const header = Buffer.alloc(2 * pointerBytes);
   header.writeUInt16LE(program.length / 8, 0);
@@ -663,14 +649,14 @@ function filterProgram(program: Uint8Array): Buffer {
   return header;
 }
 
-/** Sets an extended attribute of a file or folder. Throws KernelError. */
+/** Sets an extended attribute on a file or directory. Throws KernelError. */
 export function setxattr(path: string, name: string, value: string): void {
   check(raw.setxattr(path, name, value, Buffer.byteLength(value), 0), "setxattr", path);
 }
 
 /**
- * Opens a file below the folder `root` as if that folder were `/`: no symbolic link and no `..` leads out of it
- * (openat2(2)). Close-on-exec. Throws KernelError.
+ * Opens `path` with O_CLOEXEC, treating the directory `root` as `/` so that symlinks and `..` cannot escape
+ * it (openat2(2)). Throws KernelError.
  */
 export function openInRoot(root: number, path: string, flags: number): number {
   const how = Buffer.alloc(24); // struct open_how: flags, mode, resolve
@@ -691,8 +677,8 @@ export function openInRoot(root: number, path: string, flags: number): number {
 }
 
 /**
- * Makes the kernel reap this process's children as soon as they end. Nobody learns their exit status, so this process
- * must not start programs itself.
+ * Makes the kernel reap child processes automatically. Their exit codes are lost, so the caller must not
+ * spawn processes of its own.
  */
 export function ignoreChildren(): void {
   raw.signal(SIGCHLD, SIG_IGN);

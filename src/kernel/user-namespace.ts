@@ -3,15 +3,15 @@ import { isKernelError, KernelError } from "./kernel-error.ts";
 import { asKernelError } from "./linux/files.ts";
 import * as sys from "./syscalls.ts";
 
-/** The number of user or group ids. A user namespace of weft maps each to itself, so that files keep their owners. */
+/** Number of UIDs or GIDs. weft's user namespaces map each ID to itself to preserve file ownership. */
 export const mappedIds = 2 ** 32 - 1;
 
 /**
- * Creates a user namespace and a network namespace that belongs to it, and mounts the latter on the file `path`. The user
- * namespace lives as long as the network namespace. Throws KernelError.
+ * Creates a network namespace owned by a new user namespace and bind-mounts it at `path`. The user namespace
+ * lives as long as the network namespace. Throws KernelError.
  */
 export function mountNetnsWithOwner(path: string): void {
-  // A process with threads cannot enter another user namespace, so a child has to hold it for a moment.
+  // A multithreaded process cannot enter another user namespace, so a short-lived child holds it instead.
   const child = startChild();
   try {
     for (const map of ["uid_map", "gid_map"]) writeFileSync(`/proc/${child}/${map}`, `0 0 ${mappedIds}\n`);
@@ -34,13 +34,13 @@ function startChild(): number {
   }
 }
 
-/** Whether the file at `path` is a namespace that belongs to a user namespace below this process's. Throws KernelError. */
+/** Whether `path` is a namespace owned by a descendant of our user namespace. Throws KernelError. */
 export function hasOwnUserNamespace(path: string): boolean {
   let owner: number;
   try {
     owner = openOwnerOfNetns(path);
   } catch (error) {
-    // ENOTTY: the file is no namespace. EPERM: its user namespace is not below this one.
+    // ENOTTY: the file is not a namespace. EPERM: its owner is not a descendant of our user namespace.
     if (isKernelError(error, "ENOTTY", "EPERM")) return false;
     throw error;
   }
@@ -51,7 +51,7 @@ export function hasOwnUserNamespace(path: string): boolean {
   }
 }
 
-/** Opens the user namespace to which the network namespace at `path` belongs. Throws KernelError. */
+/** Opens the user namespace that owns the network namespace at `path`. Throws KernelError. */
 export function openOwnerOfNetns(path: string): number {
   const netns = sys.open(path, sys.O_RDONLY);
   try {

@@ -1,4 +1,4 @@
-// `weft lab`: containers that act as hosts, each with a daemon, connected by a switch.
+// `weft lab`: simulates hosts with containers that each run a daemon and share a virtual switch.
 // Start with lab.ts.
 // May import: api, runtime, kernel, core.
 

@@ -5,38 +5,38 @@ import { type Id, newId, systemRandom } from "../core/index.ts";
 import type { Launcher, ProcessIdentity } from "../runtime/index.ts";
 import { type Addresses, addressesOf, netnsOf } from "./switch.ts";
 
-/** A node of a lab: a container that acts as a host. */
+/** A lab node: a container that simulates a host. */
 export interface LabNode extends Addresses {
-  /** Also the node's host name. */
+  /** Also used as the node's hostname. */
   readonly name: string;
-  /** The id of the container. */
+  /** The container ID. */
   readonly id: Id;
-  /** The container's process 1. Absent if the container was never started. */
+  /** The container's init process. Unset if the container was never started. */
   readonly process?: ProcessIdentity;
 }
 
-/** Describes a new node by its number, from 1 up. */
+/** Builds the record for a new node. Numbering starts at 1. */
 export function newNode(number: number): LabNode {
   return { name: `node${number}`, id: newId(systemRandom), ...addressesOf(number) };
 }
 
-/** Returns the folder that a node sees as /var/lib. */
+/** Returns the directory mounted at /var/lib in the node. */
 export function diskOf(folder: string, name: string): string {
   return join(folder, "nodes", name);
 }
 
-/** Returns the path of the file that a node sees as /etc/hosts. */
+/** Returns the path of the file mounted at /etc/hosts in the node. */
 export function hostsFileOf(folder: string, name: string): string {
   return join(folder, `${name}-hosts`);
 }
 
 /**
- * Starts a node's container in its network namespace, without a weft daemon. It has a private copy of this machine's
- * files, and its own /run and /var/lib. Throws as Launcher.create does.
+ * Starts a node's container in its network namespace, but not its daemon. The node gets a private copy of the
+ * host file system and its own /run and /var/lib. Throws the same errors as `Launcher.create`.
  */
 export async function startNode(launcher: Launcher, folder: string, node: LabNode): Promise<LabNode> {
   const { name, id } = node;
-  // tsc does not change the names in URLs, so this one ends in .js.
+  // tsc does not rewrite extensions in URLs, hence the .js.
   const program = fileURLToPath(new URL("./node-program.js", import.meta.url));
   const container = await launcher.create({
     id,
@@ -46,12 +46,13 @@ export async function startNode(launcher: Launcher, folder: string, node: LabNod
       info: () => ({ containerId: id, hostname: name, domainName: "" }),
     },
     command: [process.execPath, program],
-    cwd: dirname(program), // shows the node weft's own files, even if they are below /tmp
-    // A node has a copy of root's contexts, but has to talk to its own daemon.
+    cwd: dirname(program), // exposes weft's files to the node, even if they are under /tmp
+    // The node inherits root's CLI contexts but must talk to its own daemon.
     environment: { PATH: `/run/weft-lab:${process.env.PATH ?? ""}`, WEFT_CONTEXT: "default" },
     privileged: true,
     mounts: [
-      // The node's own containers need a disk: an overlay, such as the node's root, cannot hold their changes.
+      // Nested containers need a real file system: their writable layers cannot live on the node's overlayfs
+      // root.
       { type: "bind", source: diskOf(folder, name), target: "/var/lib", createSource: true },
       { type: "bind", source: join(folder, "weft"), target: "/run/weft-lab/weft" },
     ],
@@ -62,14 +63,15 @@ export async function startNode(launcher: Launcher, folder: string, node: LabNod
 }
 
 /**
- * Lets a node limit its own containers. With cgroup version 2, a cgroup can do so only if it has no processes itself.
- * Therefore the node's process 1 moves to a cgroup below, and the runtime starts further programs there too.
+ * Lets a node set resource limits on its containers. In cgroup v2, only a cgroup with no processes can enable
+ * controllers for its children, so this moves the node's init process into a child cgroup. The runtime then
+ * starts exec processes there too.
  */
 function allowLimits(pid: number): void {
   const [, path = ""] = /^0::(.*)$/m.exec(readFileSync(`/proc/${pid}/cgroup`, "utf8")) ?? [];
   const cgroup = join("/sys/fs/cgroup", path);
   const controllers = join(cgroup, "cgroup.controllers");
-  if (!existsSync(controllers)) return; // version 1
+  if (!existsSync(controllers)) return; // cgroup v1
   mkdirSync(join(cgroup, "init"));
   writeFileSync(join(cgroup, "init/cgroup.procs"), String(pid));
   const enabled = readFileSync(controllers, "utf8").trim().replaceAll(/\S+/g, "+$&"); // may be empty

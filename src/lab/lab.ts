@@ -11,24 +11,23 @@ import { diskOf, hostsFileOf, type LabNode, newNode, startNode } from "./lab-nod
 import { nodesFileOf, readNodes, writeNodes } from "./nodes-file.ts";
 import { connectNode, createSwitch, disconnectNode, heal, lose, lossesOf, netnsFolder } from "./switch.ts";
 
-/** The input of {@link createLab}. */
 export interface LabInit {
-  /** The lab's own folder, which must not exist yet. It has to be on a disk, because the nodes run containers. */
+  /** The lab directory. Must not exist yet, and must be disk-backed because the nodes run containers. */
   readonly folder: string;
   /** The number of nodes, at most {@link mostNodes}. */
   readonly count: number;
-  /** The path of weft's program. */
+  /** Path to the weft executable. */
   readonly program: string;
-  /** How many nodes, from the first node on, are managers. With 0, the nodes form no cluster. */
+  /** Number of managers, starting from the first node. If 0, no cluster is created. */
   readonly managers: number;
 }
 
 /**
- * Creates a lab: containers that act as hosts, each with a weft daemon, connected by a switch. Resolves when all daemons
- * are ready. After an error, nothing is left.
+ * Creates a lab: containers that simulate hosts, each running a weft daemon and attached to a virtual switch.
+ * Resolves when all daemons are ready, and cleans up on failure.
  *
- * Throws LAB_EXISTS, ROOT_REQUIRED, LAUNCH when a daemon does not start, as Launcher.create does, and the daemons' errors if the
- * nodes cannot form a cluster.
+ * Throws LAB_EXISTS, ROOT_REQUIRED, or LAUNCH if a daemon fails to start. Also propagates errors from
+ * `Launcher.create` and from forming the cluster.
  */
 export async function createLab({ folder: path, count, program, managers }: LabInit): Promise<void> {
   requireRoot();
@@ -42,7 +41,8 @@ export async function createLab({ folder: path, count, program, managers }: LabI
     createSwitch(run);
     for (const node of nodes) connectNode(run, node);
     for (const { name } of nodes) writeFileSync(hostsFileOf(folder, name), hostsText(nodes));
-    // The nodes' command `weft`, whatever `weft` is on this machine. A link may lie in /tmp or /run, which a node does not see.
+    // Give the nodes a `weft` command that is independent of the host's PATH. Resolve symlinks, which may
+    // live in /tmp or /run where the nodes cannot see them.
     const script = `#!${process.execPath} --\nimport(${JSON.stringify(realpathSync(program))});\n`;
     writeFileSync(join(folder, "weft"), script, { mode: 0o755 });
     writeNodes(folder, await all(nodes.map((node) => startNode(launcher, folder, node))));
@@ -50,14 +50,14 @@ export async function createLab({ folder: path, count, program, managers }: LabI
     await all(nodes.map(({ name }) => lab.start(name)));
     if (managers > 0) await formCluster(lab.nodes, managers);
   } catch (error) {
-    await new Lab(folder).remove().catch(() => {}); // the caller needs the first error
+    await new Lab(folder).remove().catch(() => {}); // report the original error
     throw error;
   } finally {
     await launcher.close();
   }
 }
 
-/** The kernel shows a node's files to others below /proc. */
+/** Returns the host path of a node's daemon socket, via /proc/PID/root. */
 function socketIn({ process }: LabNode): string {
   return join(`/proc/${process?.pid}/root`, socketPath(defaultFolders.run));
 }
@@ -72,10 +72,10 @@ async function formCluster(nodes: readonly LabNode[], managers: number): Promise
     await node.joinCluster(await manager.joinToken({ role: "manager" }));
 }
 
-/** Whether a node's daemon runs. A node has ended when its container has, for example when the machine restarted. */
+/** State of a node's daemon. "ended" means the node's container exited, e.g. after a host reboot. */
 export type NodeState = "running" | "daemon stopped" | "ended";
 
-/** A lab that {@link createLab} has created. */
+/** A handle to a lab created by {@link createLab}. */
 export class Lab {
   readonly nodes: readonly LabNode[];
   readonly #folder: string;
@@ -88,7 +88,7 @@ export class Lab {
     if (!existsSync(nodesFileOf(folder)))
       throw new WeftError("LAB_NOT_FOUND", `there is no lab in ${folder}: create one with \`weft lab up\``);
     this.nodes = readNodes(folder);
-    this.#folder = realpathSync(folder); // the OCI runtime refuses symbolic links
+    this.#folder = realpathSync(folder); // the OCI runtime rejects symlinks
     this.#run = join(this.#folder, "run");
     this.#launcher = new Launcher({ root: this.#folder });
   }
@@ -98,12 +98,12 @@ export class Lab {
     return this.#daemonOf(name) === undefined ? "daemon stopped" : "running";
   }
 
-  /** Returns the share of frames that is lost between a node and each other one, in percent. See {@link lose}. */
+  /** Returns the packet loss percentage from a node to each of its peers. See {@link lose}. */
   lossesOf({ name }: LabNode): ReadonlyMap<string, number> {
     return this.#hasEnded() ? new Map() : lossesOf(this.#run, name);
   }
 
-  /** Starts a process on a node. Throws LAB_NOT_FOUND, LAB_STOPPED, and as Launcher.exec does. */
+  /** Starts a process on a node. Throws LAB_NOT_FOUND, LAB_STOPPED, or any `Launcher.exec` error. */
   exec(name: string, init: ExecInit, size: TerminalSize): ExecProcess {
     return execAttached(this.#execCall(name, init), init.terminal ? size : undefined);
   }
@@ -118,14 +118,14 @@ export class Lab {
     return this.#launcher.exec(id, process, { cwd: "/", ...init });
   }
 
-  /** Returns the path at which this machine reaches a node's daemon now. Throws as {@link kill} does. */
+  /** Returns the current host path of a node's daemon socket. Throws the same errors as {@link kill}. */
   socketOf(name: string): string {
     const now = new Lab(this.#folder); // a reboot replaces the node's process
     now.#requireDaemon(name);
     return socketIn(now.#node(name));
   }
 
-  /** Starts a node's daemon with `weft up`. Throws LAUNCH with the message of `weft up`, and as {@link exec} does. */
+  /** Starts a node's daemon with `weft up`. Throws LAUNCH with its stderr, or any {@link exec} error. */
   async start(name: string): Promise<void> {
     const { program, args, id, process } = this.#execCall(name, { command: ["weft", "up"] });
     const file = join(this.#folder, `${name}.json`);
@@ -139,8 +139,8 @@ export class Lab {
   }
 
   /**
-   * Kills a node's daemon as a crash would. The node's containers and its network go on. Throws LAB_NOT_FOUND,
-   * LAB_STOPPED, and DAEMON_UNREACHABLE when no daemon runs.
+   * Kills a node's daemon to simulate a crash. The node's containers and networking keep running. Throws
+   * LAB_NOT_FOUND, LAB_STOPPED, or DAEMON_UNREACHABLE if the daemon is not running.
    */
   async kill(name: string): Promise<void> {
     const pid = this.#requireDaemon(name);
@@ -149,8 +149,8 @@ export class Lab {
   }
 
   /**
-   * Restarts a node as a power failure would. The node loses its processes, its network and /run, and keeps all other files.
-   * Then starts its daemon. Throws as {@link start} does.
+   * Simulates a power cycle, then restarts the daemon. The node loses its processes, network state and /run,
+   * but keeps all other files. Throws the same errors as {@link start}.
    */
   async reboot(name: string): Promise<void> {
     const node = this.#node(name);
@@ -164,31 +164,31 @@ export class Lab {
         this.nodes.map((one) => (one === node ? started : one)),
       );
     } finally {
-      await this.#launcher.close(); // it follows the node
+      await this.#launcher.close(); // stop watching it
     }
     await new Lab(this.#folder).start(name);
   }
 
   /**
-   * Drops a share of the frames between two nodes, in percent. Throws LAB_NOT_FOUND, LAB_STOPPED, and INVALID_OPTION for one
-   * node twice.
+   * Sets the packet loss percentage between two nodes. Throws LAB_NOT_FOUND, LAB_STOPPED, or INVALID_OPTION if
+   * `a` and `b` are the same node.
    */
   lose(a: string, b: string, percent: number): void {
     lose(this.#run, this.#pair(a, b), percent);
   }
 
-  /** Undoes {@link lose} between two nodes. Throws as {@link lose} does. */
+  /** Clears the packet loss between two nodes. Throws the same errors as {@link lose}. */
   heal(a: string, b: string): void {
     heal(this.#run, this.#pair(a, b));
   }
 
-  /** Undoes every {@link lose}. Throws LAB_STOPPED. */
+  /** Clears all simulated packet loss. Throws LAB_STOPPED. */
   healAll(): void {
     this.#requireRunning();
     heal(this.#run);
   }
 
-  /** Ends all nodes and removes everything that belongs to the lab. */
+  /** Stops all nodes and removes all of the lab's resources. */
   async remove(): Promise<void> {
     await all(this.nodes.map((node) => this.#removeNode(node)));
     await this.#launcher.close();
@@ -201,10 +201,10 @@ export class Lab {
     await this.#launcher.remove(node.id);
   }
 
-  /** Kills all processes of a node. */
+  /** Kills every process on a node. */
   async #end({ id, process }: LabNode): Promise<void> {
     const found = process === undefined ? undefined : await this.#launcher.find(id, process);
-    // The runtime leaves cgroups behind when it removes a container whose processes are still ending.
+    // The runtime leaks cgroups if it removes a container whose processes are still exiting.
     if (found?.state === "running") await found.container.end({ signal: "SIGKILL", graceMs: Infinity });
   }
 
@@ -240,18 +240,18 @@ export class Lab {
       );
   }
 
-  /** Whether the machine has restarted since the lab was created. The run folder is empty then. */
+  /** Whether the host has rebooted since the lab was created, which empties the run directory. */
   #hasEnded(): boolean {
     return !existsSync(netnsFolder(this.#run));
   }
 
-  /** Returns the pid of a node's daemon, which locks its own folder. */
+  /** Returns the PID of a node's daemon, found through the lock on its data directory. */
   #daemonOf(name: string): number | undefined {
     return lockHolder(join(diskOf(this.#folder, name), "weft/lock"));
   }
 }
 
-/** Creates the lab's folder and returns its path without symbolic links. Throws LAB_EXISTS if it exists. */
+/** Creates the lab directory and returns its real path. Throws LAB_EXISTS if it already exists. */
 function makeFolder(folder: string): string {
   mkdirSync(dirname(folder), { recursive: true });
   try {
@@ -271,7 +271,7 @@ function hostsText(nodes: readonly LabNode[]): string {
   return ["127.0.0.1 localhost", "::1 localhost", ...lines, ""].join("\n");
 }
 
-/** Like Promise.all, but settles only when nothing is running any more. */
+/** Like Promise.all, but waits for every task to settle before rejecting. */
 async function all<T>(tasks: readonly Promise<T>[]): Promise<T[]> {
   await Promise.allSettled(tasks);
   return Promise.all(tasks);

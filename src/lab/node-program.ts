@@ -1,5 +1,5 @@
-// Process 1 of a lab's node. Processes whose parent has ended become its children, and it lets the kernel reap them. It
-// never ends by itself, so the node's containers go on when somebody kills the node's daemon.
+// Init process of a lab node. It adopts orphaned processes and lets the kernel reap them. It never exits, so
+// the node's containers keep running when the daemon is killed.
 import { refuseDebugger } from "../core/index.ts";
 import { sys } from "../kernel/index.ts";
 

@@ -9,12 +9,12 @@ export function nodesFileOf(folder: string): string {
   return join(folder, "nodes.json");
 }
 
-/** Records the nodes of the lab in `folder`. They are in the order of their numbers. */
+/** Saves the lab's nodes, which must be ordered by node number. */
 export function writeNodes(folder: string, nodes: readonly LabNode[]): void {
   writeFileSync(nodesFileOf(folder), JSON.stringify(nodes));
 }
 
-/** Returns the nodes of the lab in `folder`. Throws LAB_NOT_FOUND if the file is damaged. */
+/** Loads the lab's nodes. Throws LAB_NOT_FOUND if the file is corrupt. */
 export function readNodes(folder: string): readonly LabNode[] {
   const file = nodesFileOf(folder);
   try {
@@ -27,7 +27,10 @@ export function readNodes(folder: string): readonly LabNode[] {
   }
 }
 
-/** A node's name and addresses follow from its number. The rest is checked by hand: zod would slow each `weft lab exec`. */
+/**
+ * Parses a stored node, deriving its name and addresses from its number. Validation is handwritten because
+ * loading zod would slow down every `weft lab exec`.
+ */
 function nodeOf(stored: unknown, number: number): LabNode {
   const { id, process } = fieldsOf(stored);
   if (typeof id !== "string" || !isId(id)) throw new TypeError(`node ${number} has no valid id`);

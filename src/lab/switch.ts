@@ -21,45 +21,45 @@ import {
   rtnetlink,
 } from "../kernel/netlink/index.ts";
 
-/** The two addresses of a node, or of the gateway. */
+/** The IPv4 and IPv6 addresses of a node or the gateway. */
 export interface Addresses {
   readonly ipv4: IpAddress;
   readonly ipv6: IpAddress;
 }
 
-/** The most nodes that the lab's subnets have room for. */
+/** Maximum number of nodes that fit in the lab's subnets. */
 export const mostNodes = 250;
 
-/** The address of every node's default route. It belongs to the switch, which leads nowhere else. */
+/** The nodes' default gateway. It is assigned to the switch, which has no uplink. */
 const gateway = addressesOf(254);
 
 /**
- * Returns the addresses of a node by its number. The subnet 198.18.0.0/15 is reserved for tests (RFC 2544), so no other
- * network of the node overlaps with it.
+ * Returns the addresses for a node number. 198.18.0.0/15 is reserved for benchmarking (RFC 2544), so it does
+ * not overlap the node's other networks.
  */
 export function addressesOf(number: number): Addresses {
   return { ipv4: parseAddress(`198.18.0.${number}`), ipv6: parseAddress(`fd18::${number}`) };
 }
 
-/** Returns the folder of the network namespaces. `run` is the launcher's run folder. */
+/** Returns the directory that holds the network namespaces. `run` is the launcher's run directory. */
 export function netnsFolder(run: string): string {
   return join(run, "netns");
 }
 
-/** Returns the path of a node's network namespace, or of the switch's. */
+/** Returns the network namespace path for a node or the switch. */
 export function netnsOf(run: string, name: string): string {
   return join(netnsFolder(run), name);
 }
 
-/** The name of the switch's namespace, and of the bridge in it. */
+/** Name of both the switch's namespace and the bridge inside it. */
 const switchName = "switch";
 
-/** Indexes of the bridge and of each node's eth0. The kernel counts its own up from 1. */
+/** Interface index of the bridge and each node's eth0, well above those the kernel assigns. */
 const linkIndex = 1000;
 
 /**
- * Frames between these ports of the bridge are dropped. An element consists of the node from which a frame comes, the node to
- * which it goes, and a number. Each frame draws a number below 100, so each element drops one frame in a hundred.
+ * Type of the nftables set that simulates packet loss. The key is (source node, destination node, number).
+ * Each frame is assigned a random number below 100 and dropped on a match, so each element adds 1% loss.
  */
 const lossType = {
   key: ["ifname", "ifname", { integer: 32, order: "host" }],
@@ -69,7 +69,10 @@ const lossSet = { family: "bridge", table: "lab", set: "loss" } as const;
 
 const { concat, drop, match, meta, numgen, rules, set } = nftables;
 
-/** NF_BR_PRI_FILTER_BRIDGED of linux/netfilter_bridge.h. Chains after br_netfilter (priority 0) miss IP packets. */
+/**
+ * NF_BR_PRI_FILTER_BRIDGED from linux/netfilter_bridge.h. Chains that run after br_netfilter (priority 0) do
+ * not see IP packets.
+ */
 const beforeIp = -200;
 
 const switchTable: nftables.TableDefinition = {
@@ -90,8 +93,8 @@ const switchTable: nftables.TableDefinition = {
 };
 
 /**
- * Creates the bridge that connects the nodes. It has a network namespace of its own, because the machine's firewall may drop
- * what a bridge forwards (br_netfilter).
+ * Creates the bridge that connects the nodes. It gets its own network namespace because the host firewall may
+ * drop bridged traffic (br_netfilter).
  */
 export function createSwitch(run: string): void {
   mkdirSync(netnsFolder(run), { mode: 0o700 });
@@ -104,9 +107,8 @@ export function createSwitch(run: string): void {
 }
 
 /**
- * Creates a node's network namespace and connects it to the switch.
- *
- * The objects do not carry weft's mark, or the node's daemon would remove them.
+ * Creates a node's network namespace and connects it to the switch. The links, addresses and routes are not
+ * marked as owned by weft, since the node's daemon would otherwise remove them.
  */
 export function connectNode(run: string, { name, ...own }: { readonly name: string } & Addresses): void {
   createNetns(netnsOf(run, name));
@@ -118,7 +120,7 @@ export function connectNode(run: string, { name, ...own }: { readonly name: stri
       createLink({
         name: "eth0",
         index: linkIndex,
-        mac: macFromIpv4(parseIpv4(own.ipv4)), // the same after a reboot, as on a real host
+        mac: macFromIpv4(parseIpv4(own.ipv4)), // stable across reboots, like a real host
         up: true,
         kind: { kind: "veth", peer: { name, netnsFd: switchFd } },
       }),
@@ -134,12 +136,12 @@ export function connectNode(run: string, { name, ...own }: { readonly name: stri
 
 /** Removes a node's network namespace with everything in it. */
 export function disconnectNode(run: string, name: string): void {
-  // The kernel removes the namespace's links some time later. The switch's end of eth0 has to be gone at once.
+  // Namespace teardown is asynchronous, so delete the switch side of the veth pair explicitly.
   request(run, switchName, [rtnetlink.deleteLink(name)]);
   removeNetns(netnsOf(run, name));
 }
 
-/** Drops a share of the frames between two nodes, in percent. It replaces the former share. */
+/** Sets the packet loss percentage between two nodes, replacing any previous value. */
 export function lose(run: string, [a, b]: readonly [string, string], percent: number): void {
   heal(run, [a, b]);
   const numbers = Array.from({ length: percent }, (_, number) => number);
@@ -147,7 +149,7 @@ export function lose(run: string, [a, b]: readonly [string, string], percent: nu
   inRules(run, (socket) => nftables.commit(socket, nftables.addElements(lossSet, lossType, elements)));
 }
 
-/** Undoes {@link lose}: between two nodes, or between all if none are given. */
+/** Clears the packet loss between two nodes, or between all nodes if `pair` is omitted. */
 export function heal(run: string, pair: readonly string[] = []): void {
   inRules(run, (socket) => {
     const elements = nftables
@@ -157,7 +159,7 @@ export function heal(run: string, pair: readonly string[] = []): void {
   });
 }
 
-/** Returns the share of frames that is lost between a node and each other one, in percent. Nodes without loss are absent. */
+/** Returns the packet loss percentage from a node to each peer, omitting peers with no loss. */
 export function lossesOf(run: string, name: string): ReadonlyMap<string, number> {
   const losses = new Map<string, number>();
   for (const { key } of inRules(run, (socket) => nftables.listElements(socket, lossSet, lossType))) {
@@ -173,7 +175,7 @@ function addressesOn(link: number, { ipv4, ipv6 }: Addresses): readonly NetlinkR
   );
 }
 
-/** Sends rtnetlink requests in a node's namespace, or in the switch's. Throws the first refusal. */
+/** Sends rtnetlink requests in the namespace of a node or the switch. Throws on the first error. */
 function request(run: string, name: string, requests: readonly NetlinkRequest[]): void {
   const socket = inNetnsAt(netnsOf(run, name), () => NetlinkSocket.open(NETLINK_ROUTE));
   try {

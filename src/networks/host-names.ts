@@ -5,22 +5,25 @@ import { addressPart, type Clock, hostResolver, type Jobs, messageOf, weftDomain
 import { enforced } from "../policy/index.ts";
 import { type Resolved, registerDomain, systemResolved } from "./resolved.ts";
 
-/** The parts of a daemon that {@link HostNames} uses. Only tests set the optional ones. */
+/** Dependencies of {@link HostNames}. The optional fields are for tests. */
 export interface HostNamesInit {
   readonly controller: Pick<Controller, "networks" | "policies">;
   readonly jobs: Jobs;
   readonly clock: Pick<Clock, "sleep">;
   readonly resolved?: Resolved;
-  /** Returns a name's IPv4 address as the host's programs find it. */
+  /** Resolves a name to an IPv4 address using the host's system resolver. */
   readonly lookUp?: (name: string) => Promise<string>;
 }
 
-/** How often weft checks that systemd-resolved has the domain, in ms. resolved may start later, and a repair makes a new link. */
+/**
+ * How often to check that the domain is registered with systemd-resolved. The registration can be missing
+ * because resolved started late or a repair recreated the link.
+ */
 const registerEveryMs = 10_000;
-/** How long the host may take to find the name of weft's resolver, in ms. */
+/** Timeout for the test lookup of weft's resolver from the host. */
 const lookUpWithinMs = 2000;
 
-/** Leads the host's own lookups to weft while some network is exposed, and says when they do not arrive. */
+/** Routes the host's DNS queries to weft while any network is exposed, and diagnoses failures. */
 export class HostNames {
   readonly #init: Required<HostNamesInit>;
   #hasJob = false;
@@ -30,7 +33,7 @@ export class HostNames {
     this.#init = { resolved: systemResolved, lookUp, ...init };
   }
 
-  /** Keeps weft's server listening and its domain registered with systemd-resolved, until no network is exposed any more. */
+  /** Keeps the DNS server listening and registered with systemd-resolved while any network is exposed. */
   keepRegistered(): void {
     if (this.#hasJob || this.#exposed().length === 0) return;
     const { controller, jobs, resolved } = this.#init;
@@ -46,7 +49,7 @@ export class HostNames {
     });
   }
 
-  /** Registers the domain for a network that was just exposed. Returns what still hinders the host's programs, with advice. */
+  /** Registers the domain after a network is exposed. Returns warnings about any remaining problems. */
   async afterExposure(network: NetworkRecord): Promise<readonly string[]> {
     const { resolved } = this.#init;
     try {
@@ -60,7 +63,7 @@ export class HostNames {
     return findings.flatMap(({ Level, Found, Advice }) => (Level === "ok" ? [] : `${Found}: ${Advice}`));
   }
 
-  /** Returns the doctor's findings about the exposed networks. */
+  /** Returns the `weft doctor` findings for exposed networks. */
   async findings(): Promise<readonly Finding[]> {
     const exposed = this.#exposed();
     if (exposed.length === 0) return [];
@@ -72,7 +75,7 @@ export class HostNames {
     return networks.filter(({ exposed }) => exposed === true);
   }
 
-  /** It asks as the host's programs do. So it holds for every name server, however it was set up. */
+  /** Tests DNS through the system resolver, so the check works with any name server configuration. */
   async #lookUpFinding(): Promise<Finding> {
     const { address, port, name } = hostResolver;
     const check = checkOf("host-dns");
@@ -98,13 +101,13 @@ export class HostNames {
         clock.sleep(lookUpWithinMs, done.signal).then(() => undefined),
       ]);
     } catch {
-      return undefined; // the name is unknown
+      return undefined; // lookup failed
     } finally {
       done.abort();
     }
   }
 
-  /** A host always reaches its own containers, but the other nodes judge it by its address. */
+  /** A host can always reach its local containers, but other nodes apply policies to its address. */
   #policyFindings({ name, scope, meshAddresses = [] }: NetworkRecord): readonly Finding[] {
     const policies = enforced(this.#init.controller.policies.list(scope));
     if (

@@ -21,7 +21,6 @@ import { absentView, clusterView, containersView, networkView, parentView } from
 /** Networks that exist on every host and cannot be removed. */
 const predefined = new Set(["bridge", "host", "none"]);
 
-/** The parts of a daemon that {@link HostNetworks} uses. */
 export interface HostNetworksInit {
   readonly controller: Controller;
   readonly registry: ContainerRegistry;
@@ -32,13 +31,13 @@ export interface HostNetworksInit {
   >;
   readonly clock: Pick<Clock, "now">;
   readonly emit: (event: NewEvent) => void;
-  /** Returns what the subnets of a new network hide. */
+  /** Returns warnings about anything that a new network's subnets overlap. */
   readonly overlapsOf?: (network: Network) => readonly string[];
-  /** Absent in a dry run, which must not change the host's name server. */
+  /** Unset in a dry run, which must not change the host's DNS configuration. */
   readonly names?: Pick<HostNames, "afterExposure">;
 }
 
-/** The operations on a host's networks. */
+/** Implements the network API operations for one host. */
 export class HostNetworks implements NetworkOperations {
   readonly #init: HostNetworksInit;
 
@@ -54,14 +53,14 @@ export class HostNetworks implements NetworkOperations {
     const id = (
       shared ?? (await controller.createNetwork(request.Driver, request.Name, networkOptions(request)))
     ).id;
-    if (request.ConfigOnly && cluster.isJoined) await cluster.catchUp(); // a network of the cluster may have waited for it
+    if (request.ConfigOnly && cluster.isJoined) await cluster.catchUp(); // a cluster network may be waiting for this config
     const network = controller.networks().find((one) => one.id === id);
     this.#emit("create", { id, name: request.Name, driver: network?.driver ?? request.Driver });
     const overlaps = (network && this.#init.overlapsOf?.(network)) ?? [];
     return { Id: id, Warnings: [...(shared?.warning === undefined ? [] : [shared.warning]), ...overlaps] };
   }
 
-  /** Returns the networks that pass the filters, in the order of their creation. The cluster's networks that this host lacks come last. */
+  /** Lists matching networks in creation order, followed by cluster networks missing from this host. */
   networks(filters: Filters): readonly NetworkDocument[] {
     const { controller, cluster } = this.#init;
     const passes = filterBy(filters, this.#filterKeys());
@@ -73,10 +72,7 @@ export class HostNetworks implements NetworkOperations {
     );
   }
 
-  /**
-   * Returns one network with its endpoints. With `verbose`, adds its link on the host and the number of addresses in
-   * use.
-   */
+  /** Returns a network and its endpoints. `verbose` adds the host interface and IP address usage. */
   async network(reference: string, { verbose }: { readonly verbose: boolean }): Promise<NetworkDocument> {
     const { controller, registry, cluster } = this.#init;
     const absent = this.#findAbsent(reference);
@@ -119,8 +115,8 @@ export class HostNetworks implements NetworkOperations {
   }
 
   /**
-   * Removes the networks that no sandbox uses. Sandboxes that are not running count too. Predefined networks stay, and those
-   * of a cluster, because other hosts may have sandboxes for them that are not running.
+   * Removes networks that no container uses, whether running or stopped. Skips predefined networks, and
+   * cluster networks because stopped containers on other hosts may still refer to them.
    */
   async pruneNetworks(filters: Filters): Promise<PruneReport> {
     const { controller, registry, clock } = this.#init;
@@ -140,7 +136,7 @@ export class HostNetworks implements NetworkOperations {
         await this.removeNetwork(network.id);
         NetworksDeleted.push(network.name);
       } catch (error) {
-        // A sandbox has just begun to use the network, or another client has removed it.
+        // A container has just attached to the network, or another client removed it.
         if (!isWeftError(error, "NETWORK_HAS_ENDPOINTS") && !isWeftError(error, "NETWORK_NOT_FOUND"))
           throw error;
       }
@@ -148,7 +144,7 @@ export class HostNetworks implements NetworkOperations {
     return { NetworksDeleted };
   }
 
-  /** Connects a sandbox to a network. */
+  /** Connects a container to a network. */
   async connect(
     reference: string,
     { Container, ...endpoint }: NetworkConnect,
@@ -161,10 +157,7 @@ export class HostNetworks implements NetworkOperations {
     this.#emit("connect", network, { container: name });
   }
 
-  /**
-   * Disconnects a sandbox from a network. With `Force`, it is no error if the sandbox does not exist or is not
-   * connected.
-   */
+  /** Disconnects a container from a network. `Force` ignores a missing or unconnected container. */
   async disconnect(reference: string, { Container, Force }: NetworkDisconnect): Promise<void> {
     const { controller, registry, manager } = this.#init;
     let container: string;
@@ -207,7 +200,7 @@ export class HostNetworks implements NetworkOperations {
     if (wasExposed) this.#emit("unexpose", network);
   }
 
-  /** Whether the managers have to create a network. Throws NETWORK_SCOPE, DRIVER_NOT_FOUND and PLUGIN_UNREACHABLE. */
+  /** Whether the network is cluster-scoped. Throws NETWORK_SCOPE, DRIVER_NOT_FOUND, PLUGIN_UNREACHABLE. */
   async #isForCluster({ Driver, Scope, ConfigOnly }: NetworkCreate): Promise<boolean> {
     const { controller, cluster } = this.#init;
     if (Scope === "local" && Driver === "overlay")
@@ -218,13 +211,16 @@ export class HostNetworks implements NetworkOperations {
     if (Scope !== undefined) return Scope !== "local";
     if (Driver === "overlay" || ConfigOnly) return Driver === "overlay";
     const driver = await controller.drivers.network(Driver);
-    // Outside a cluster, a plugin may connect the hosts by itself.
+    // Outside a cluster, a plugin may provide multi-host connectivity on its own.
     return (
       driver.capabilities.scope === "global" || (cluster.isJoined && (await driver.askScope?.()) === "global")
     );
   }
 
-  /** A network of this host comes first. It may be the reason why the cluster's network with the same name is absent. */
+  /**
+   * Finds a cluster network that is missing from this host. A local network with the same name takes
+   * precedence, and may be why the cluster network could not be created here.
+   */
   #findAbsent(reference: string): AbsentNetwork | undefined {
     const { controller, cluster } = this.#init;
     const found = cluster
@@ -274,7 +270,7 @@ export class HostNetworks implements NetworkOperations {
   }
 }
 
-/** Returns the request for a network of the whole cluster. Throws INVALID_OPTION for what only a host's own network can have. */
+/** Builds the request for a cluster network. Throws INVALID_OPTION for local-only options. */
 export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
   const { Name, Driver, EnableIPv4, EnableIPv6, Internal, ConfigOnly } = request;
   const { options = {}, labels = {}, ipam = {}, configFrom } = networkOptions(request);
@@ -304,7 +300,7 @@ export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
   };
 }
 
-/** Returns the controller's options for a request to create a network. */
+/** Converts a network create request to controller options. */
 export function networkOptions(request: NetworkCreate): NetworkOptions {
   const { IPAM, ConfigFrom } = request;
   return {

@@ -1,4 +1,4 @@
-// The operations of `weft network`, `weft policy` and `weft flows`, for the networks of this host and of the cluster.
+// Implements `weft network`, `weft policy` and `weft flows` for local and cluster networks.
 // Start with host-networks.ts, then policies/host-policies.ts.
 // May import: containers, cluster, api, cnm, policy, balancer, store, core.
 

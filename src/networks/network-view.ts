@@ -5,7 +5,7 @@ import { type Network, type NetworkRecord, type NetworkStatus, optionObstacleOf 
 import { addressOf } from "../containers/index.ts";
 import { addressPart, familyOf, type Id, type Prefix, selectorPrefix, timeText } from "../core/index.ts";
 
-/** Returns the description of a network for lists, which has no containers. `shared` is its record in the cluster. */
+/** Builds a network's list entry, without containers. `shared` is its cluster record, if any. */
 export function networkView(record: NetworkRecord, shared?: ClusterNetwork): NetworkDocument {
   const obstacle = optionObstacleOf(record);
   return {
@@ -35,7 +35,7 @@ export function networkView(record: NetworkRecord, shared?: ClusterNetwork): Net
   };
 }
 
-/** Returns the description of a network of the cluster that this host lacks. */
+/** Builds the API representation of a cluster network that is missing from this host. */
 export function absentView({ network, reason }: AbsentNetwork): NetworkDocument {
   return {
     Name: network.name,
@@ -68,8 +68,8 @@ function sharedIpam({ ipam, subnets }: ClusterNetwork): NetworkDocument["IPAM"] 
 }
 
 /**
- * Returns the endpoints of a network by the ids of their sandboxes. `containerOf` returns the id and name under which the
- * daemon knows a sandbox of the controller.
+ * Returns a network's endpoints keyed by container ID. `sandboxOf` maps a CNM sandbox ID to the container's
+ * ID and name.
  */
 export function containersView(
   network: Network,
@@ -90,7 +90,7 @@ export function containersView(
   return Object.fromEntries(entries);
 }
 
-/** Returns what this node knows about a network of the cluster. It is sorted, so that two nodes' views can be compared. */
+/** Returns this node's view of a cluster network, sorted so that it can be diffed between nodes. */
 export function clusterView(
   endpoints: readonly NodeEndpoint[],
   services: readonly VirtualService[],
@@ -122,7 +122,7 @@ export function clusterView(
   return { Endpoints: byName(endpoints.map(endpointView)), Services: byName(services.map(serviceView)) };
 }
 
-/** Returns the description of a network's parent. */
+/** Builds the API representation of a network's parent interface. */
 export function parentView(parent: NonNullable<NetworkStatus["parent"]>): NetworkParent {
   const { link, origin, mtu } = parent;
   const found = { Interface: link, Origin: origin, MTU: mtu };
@@ -148,9 +148,7 @@ function ipamConfig({ pool, gateway, auxAddresses, poolId }: Pool): IpamConfig {
   };
 }
 
-/**
- * Returns the part of a pool from which addresses are allocated. The ids of the builtin allocator's pools end with it.
- */
+/** Extracts a pool's allocation range, which the built-in IPAM driver appends to the pool ID. */
 function subPool(poolId: string, pool: Prefix): string | undefined {
   const [, address, length, subAddress, subLength] = poolId.split("/");
   return `${address}/${length}` === pool && subLength !== undefined

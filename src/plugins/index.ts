@@ -1,4 +1,4 @@
-// Finds and calls other programs that speak Docker's plugin protocol.
+// Discovers and calls external plugins that implement Docker's plugin protocol.
 // Start with plugin.ts.
 // May import: core.
 

@@ -3,15 +3,15 @@ import { join } from "node:path";
 import type { ConnectionOptions } from "node:tls";
 import { messageOf, WeftError } from "../core/index.ts";
 
-/** The folders in which programs announce their plugins. */
+/** The directories searched during plugin discovery. */
 export interface PluginFolders {
-  /** Has a socket for each running plugin. */
+  /** Contains one socket per running plugin. */
   readonly sockets: string;
-  /** Have files with the addresses of plugins. */
+  /** Directories of .spec and .json files that hold plugin addresses. */
   readonly specs: readonly string[];
 }
 
-/** Docker's folders (https://docs.docker.com/engine/extend/plugin_api/#plugin-discovery). */
+/** Docker's defaults (https://docs.docker.com/engine/extend/plugin_api/#plugin-discovery). */
 export const dockerFolders: PluginFolders = {
   sockets: "/run/docker/plugins",
   specs: ["/etc/docker/plugins", "/usr/lib/docker/plugins"],
@@ -22,7 +22,7 @@ export type PluginAddress =
   | { readonly socketPath: string }
   | { readonly host: string; readonly port: number; readonly tls?: ConnectionOptions };
 
-/** Returns the files that could announce a plugin, in the order in which they count. */
+/** Returns the candidate discovery files for a plugin, in order of precedence. */
 function pluginFiles(name: string, { sockets, specs }: PluginFolders): readonly string[] {
   const inFolder = (folder: string, kind: string) => [
     join(folder, `${name}.${kind}`),
@@ -35,11 +35,11 @@ function pluginFiles(name: string, { sockets, specs }: PluginFolders): readonly 
 }
 
 /**
- * Finds where a plugin listens. Throws DRIVER_NOT_FOUND with the files that weft looked for, and INVALID_CONFIG if the
- * first file that exists does not tell an address.
+ * Looks up a plugin's address. Throws DRIVER_NOT_FOUND, listing the paths searched, or INVALID_CONFIG if the
+ * first file found has no valid address.
  */
 export function findPlugin(name: string, folders: PluginFolders): PluginAddress {
-  const isName = /^\w[\w.-]*$/.test(name) && name !== "weft"; // no path to another folder, and not Docker's way to weft
+  const isName = /^\w[\w.-]*$/.test(name) && name !== "weft"; // reject path traversal and weft's own Docker plugin
   const files = isName ? pluginFiles(name, folders) : [];
   const file = files.find((one) => existsSync(one));
   if (file === undefined) {
@@ -64,7 +64,7 @@ export function findPlugin(name: string, folders: PluginFolders): PluginAddress 
   }
 }
 
-/** Reads `unix:///PATH` or `tcp://HOST:PORT`. */
+/** Parses `unix:///PATH` or `tcp://HOST:PORT`. */
 function readUrl(text: string): PluginAddress {
   const [, path] = /^unix:\/\/(\/.+)$/.exec(text) ?? [];
   if (path !== undefined) return { socketPath: path };
@@ -74,7 +74,7 @@ function readUrl(text: string): PluginAddress {
   return { host: host.replace(/^\[(.*)\]$/, "$1"), port: Number(port) };
 }
 
-/** Reads a JSON file. Its `TLSConfig` names the files of the certificates. */
+/** Parses a JSON plugin spec and loads the certificate files listed in its `TLSConfig`. */
 function readJson(text: string): PluginAddress {
   const { Addr, TLSConfig } = JSON.parse(text) as {
     Addr?: unknown;

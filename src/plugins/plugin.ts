@@ -2,40 +2,40 @@ import { request as httpRequest, type IncomingMessage, type RequestOptions } fro
 import { isWeftError, messageOf, unprintable, WeftError } from "../core/index.ts";
 import { dockerFolders, findPlugin, type PluginAddress, type PluginFolders } from "./plugin-files.ts";
 
-/** The part of Docker's plugin protocol that a plugin can serve. */
+/** The Docker plugin interfaces that weft supports. */
 export type PluginKind = "NetworkDriver" | "IpamDriver";
 
-/** A JSON object that a plugin sent. Nothing in it has been checked. */
+/** An unvalidated JSON response from a plugin. */
 export type PluginAnswer = Readonly<Record<string, unknown>>;
 
-/** The options of all plugins. */
+/** Options shared by all plugins. */
 export interface PluginOptions {
-  /** Default: Docker's. */
+  /** Defaults to Docker's plugin directories. */
   readonly folders?: PluginFolders;
-  /** How long a plugin may take for an answer, in ms. */
+  /** Timeout for each plugin request. */
   readonly answerLimitMs: number;
-  /** Called when a plugin has not removed something that it made, and weft will not ask again. */
+  /** Called when a plugin fails to remove one of its resources and weft will not retry. */
   readonly onLeftBehind: (error: WeftError) => void;
-  /** True if weft is being removed, and does not wait for plugins that are not there. */
+  /** True when weft is being uninstalled, in which case cleanup skips unreachable plugins. */
   readonly isFinal: boolean;
-  /** Aborted when the daemon ends. Calls fail then, and the next start undoes them. */
+  /** Aborted on daemon shutdown. In-flight calls fail and are rolled back on the next start. */
   readonly ending: AbortSignal;
 }
 
-/** How long a connection may take, in ms. */
 const connectLimitMs = 1500;
-/** The largest answer that weft reads, in bytes. */
+/** Maximum response size in bytes. */
 const maxAnswerLength = 1 << 20;
 
-/** What a plugin said about itself, and where it was then. */
+/** The result of the activation handshake: the plugin's address and the interfaces it implements. */
 interface Activation {
   readonly address: PluginAddress;
   readonly kinds: unknown;
 }
 
 /**
- * A program that serves Docker's plugin protocol: HTTP requests with JSON, one for each method
- * (https://docs.docker.com/engine/extend/plugin_api/). It may start later than weft, and start again at any time.
+ * Client for a Docker plugin. Each method call is a JSON request over HTTP
+ * (https://docs.docker.com/engine/extend/plugin_api/). The plugin may start after weft and may restart at any
+ * time.
  */
 export class Plugin {
   readonly name: string;
@@ -48,8 +48,8 @@ export class Plugin {
   }
 
   /**
-   * Finds the plugin, and checks that it serves `kind`. Throws DRIVER_NOT_FOUND, INVALID_CONFIG, PLUGIN_UNREACHABLE and
-   * INVALID_DRIVER_RESPONSE.
+   * Discovers the plugin and checks that it implements `kind`. Throws DRIVER_NOT_FOUND, INVALID_CONFIG,
+   * PLUGIN_UNREACHABLE or INVALID_DRIVER_RESPONSE.
    */
   async activate(kind: PluginKind): Promise<void> {
     const { kinds } = await this.#activated();
@@ -58,9 +58,9 @@ export class Plugin {
   }
 
   /**
-   * Calls a method, such as `NetworkDriver.Join`. Activates the plugin first if that has not happened. Throws ABORTED, the
-   * errors of {@link activate}, and INVALID_DRIVER_RESPONSE if the plugin reports an error. With `optional`, returns an empty object if
-   * the plugin does not have the method.
+   * Calls a method such as `NetworkDriver.Join`, activating the plugin first if needed. With `optional`,
+   * returns an empty object if the plugin does not implement the method. Throws ABORTED, any {@link activate}
+   * error, or INVALID_DRIVER_RESPONSE if the plugin reports an error.
    */
   async call(
     method: string,
@@ -75,9 +75,9 @@ export class Plugin {
   }
 
   /**
-   * Calls a method that removes something. If the plugin refuses, weft removes its own part nevertheless, as Docker does: many
-   * plugins refuse to remove what a reboot has removed. Throws PLUGIN_UNREACHABLE and DRIVER_NOT_FOUND. The caller tries again
-   * later then.
+   * Calls a cleanup method. As in Docker, an error response does not block weft's own cleanup, since many
+   * plugins fail to remove resources that a reboot already cleared. Throws PLUGIN_UNREACHABLE or
+   * DRIVER_NOT_FOUND, in which case the caller should retry later.
    */
   async undo(method: string, message: object, { optional = false } = {}): Promise<void> {
     try {
@@ -120,7 +120,7 @@ export class Plugin {
         throw new WeftError("ABORTED", `the request was aborted during ${method} of plugin ${this.name}`, {
           cause: error,
         });
-      this.#activation = undefined; // it may be somewhere else when it is back
+      this.#activation = undefined; // it may restart at a different address
       const why = ending.aborted
         ? "the daemon is ending"
         : limit.aborted
@@ -154,7 +154,7 @@ export class Plugin {
 function parseObject(text: string): PluginAnswer | undefined {
   try {
     const value: unknown = JSON.parse(text);
-    // an object with string keys, as JSON has no others
+    // The cast is safe because JSON object keys are always strings.
     return typeof value === "object" && value !== null && !Array.isArray(value)
       ? (value as PluginAnswer)
       : undefined;
@@ -168,7 +168,7 @@ function shown(text: string): string {
   return short.replace(new RegExp(unprintable, "gu"), " ");
 }
 
-/** Sends a request as Docker does. Rejects if there is no connection, the answer is incomplete or `signal` fires. */
+/** Sends a plugin request. Rejects if the connection fails, the response is truncated, or on abort. */
 async function post(
   address: PluginAddress,
   path: string,
@@ -199,7 +199,7 @@ async function post(
   const parts: Buffer[] = [];
   let length = 0;
   for await (const part of answer as AsyncIterable<Buffer>) {
-    // no encoding is set
+    // Chunks are Buffers because no encoding is set.
     length += part.length;
     if (length > maxAnswerLength) throw new Error(`its answer is longer than ${maxAnswerLength} bytes`);
     parts.push(part);

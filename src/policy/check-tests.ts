@@ -3,17 +3,17 @@ import { endsOf, type NamedContainer, peerText, selectedBy } from "./examples.ts
 import { type Policy, type PolicyTest, peersOf } from "./policy.ts";
 import { type PortRange, parsePorts, portsText } from "./ranges.ts";
 
-/** Something about a place in a policy. `path` is such as `tests.0`. */
+/** An error or warning about a policy field. `path` locates the field, e.g. `tests.0`. */
 export interface PolicyRemark {
   readonly policy: string;
   readonly path: string;
   readonly text: string;
 }
 
-/** One test may compare so many ends with peers. That takes about a second, in which the daemon does nothing else. */
+/** Maximum peer comparisons per policy test. At the limit, a test blocks the daemon for about 1 s. */
 const mostSteps = 5_000_000;
 
-/** Returns the tests that fail. `policies` are all of one network. Those that are only audited count as enforced. */
+/** Runs the tests in one network's policies and returns the failures. Audit mode counts as enforced. */
 export function brokenTests(
   policies: readonly Policy[],
   containers: readonly NamedContainer[],
@@ -38,7 +38,7 @@ function failureOf(
   const range = port === undefined ? undefined : parsePorts(port);
   const policies = all.map((policy) => onlyAbout(range, policy));
   const clients = endsOf(policies, from, containers);
-  // With the pattern *, a container opens any address for which somebody has a name.
+  // A `*` DNS rule lets a container reach any address, since anyone can point a name at it.
   const servers = endsOf(policies, to, containers).map((end) =>
     expect === "deny" && !end.container ? { names: ["*"], ...end } : end,
   );
@@ -59,7 +59,7 @@ function failureOf(
   return undefined;
 }
 
-/** Returns a policy without the rules about other ports. */
+/** Returns a copy of the policy with only the rules that apply to `range`. */
 function onlyAbout(range: PortRange | undefined, { ingress, egress, ...policy }: Policy): Policy {
   const concerns = ({ ports }: { readonly ports?: readonly (string | number)[] | undefined }) =>
     ports === undefined || (range !== undefined && commonPorts(ports.map(parsePorts), [range]).length > 0);

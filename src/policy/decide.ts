@@ -1,4 +1,5 @@
-// What policies mean. The semantics are those of Kubernetes: kubernetes.io/docs/concepts/services-networking/network-policies
+// Policy evaluation. The semantics follow Kubernetes NetworkPolicy:
+// kubernetes.io/docs/concepts/services-networking/network-policies
 
 import { type IpAddress, matchesName, protocolNumbers } from "../core/index.ts";
 import { type Container, selects } from "./labels.ts";
@@ -6,43 +7,43 @@ import type { Policy } from "./policy.ts";
 import { isWithin, type PortRange, pointOf, portProtocols } from "./ranges.ts";
 import { closureOf, type Direction, once, type PeerMatch, type Rule } from "./rules.ts";
 
-/** A client or a server, with the facts that one network's rules can ask for. */
+/** One side of a connection, with the attributes that a network's rules can match on. */
 export interface End {
   readonly address?: IpAddress | undefined;
-  /** Set for a container of this network. */
+  /** Set if this side is a container on the policy's network. */
   readonly container?: Container | undefined;
   /**
-   * Set if `address` is that of a container of this network on Docker's gateway bridge. These are its addresses in the network, and
-   * an `except` with one of them leaves the container out.
+   * The container's addresses on the policy's network, set when `address` is its address on Docker's gateway
+   * bridge. An `except` entry that covers any of them excludes the container.
    */
   readonly networkAddresses?: readonly IpAddress[] | undefined;
-  /** The names under which the client has got the address from weft's resolver. */
+  /** The DNS names that weft's resolver resolved to this address for the client. */
   readonly names?: readonly string[] | undefined;
 }
 
-/** A server's port. Where a port is undefined, the protocol has none, as with ping. */
+/** A destination port. An undefined port stands for a protocol without ports, such as ICMP. */
 export interface Port {
   readonly protocol: PortRange["protocol"];
   readonly number: number;
 }
 
-/** Returns the port of a connection. `protocol` is the number in its IP header. */
+/** Builds a {@link Port} from an IP protocol number, or undefined if the protocol has no ports. */
 export function portOf(protocol: number, number: number): Port | undefined {
   const name = portProtocols.find((one) => protocolNumbers[one] === protocol);
   return name && { protocol: name, number };
 }
 
-/** What the policies of one end say about a connection. */
+/** The policy decision for one direction: the client's egress or the server's ingress. */
 export type Ruling =
   | { readonly ruling: "open" }
   | { readonly ruling: "allowed"; readonly policy: string; readonly rule: number }
-  /** `policies` close the container, and no rule allows the connection. Without policies, its labels are unknown. */
+  /** `policies` isolate the container and no rule matches. Empty if its labels are not yet known. */
   | { readonly ruling: "denied"; readonly policies: readonly string[] };
 
-/** A connection passes unless one of its ends denies it. Its answers then pass too. */
+/** A connection is allowed unless either side denies it. Reply traffic is allowed implicitly. */
 export type Decision = Readonly<Record<Direction, Ruling>>;
 
-/** Decides about a connection, by all policies of one network. */
+/** Evaluates a connection against all policies of one network. */
 export function decide(
   policies: readonly Policy[],
   client: End,
@@ -60,7 +61,7 @@ export function decide(
   return { egress: ruling("egress", client, server), ingress: ruling("ingress", server, client) };
 }
 
-/** Whether a rule is about a port. */
+/** Whether a rule applies to a port. */
 export function hasPort({ ports }: Rule, port: Port | undefined): boolean {
   const isIn = ({ protocol, from, to }: PortRange) =>
     protocol === port?.protocol && from <= port.number && port.number <= to;
@@ -71,10 +72,10 @@ function hasPeer({ peers }: Rule, end: End): boolean {
   return peers.some((peer) => matches(peer, end));
 }
 
-/** An end may meet 10,000 rules. */
+/** Memoized because one address may be checked against 10,000 rules. */
 const pointsOf = once(({ address }: End) => (address === undefined ? [] : [pointOf(address)]));
 
-/** Whether a peer of a rule stands for an end. */
+/** Whether a rule's peer matches one side of a connection. */
 export function matches(peer: PeerMatch, end: End): boolean {
   const { container, networkAddresses = [], names = [] } = end;
   switch (peer.kind) {
@@ -92,10 +93,10 @@ export function matches(peer: PeerMatch, end: End): boolean {
   }
 }
 
-/** Some ports in their order, or `all` for all ports and protocols. */
+/** Sorted port ranges, or `all` for every port and protocol. */
 export type AllowedPorts = readonly PortRange[] | "all";
 
-/** Returns the ports on which a client reaches a server. It agrees with {@link decide}. */
+/** Returns the ports on which a client can reach a server. Consistent with {@link decide}. */
 export function allowedPorts(policies: readonly Policy[], client: End, server: End): AllowedPorts {
   const portsOf = (direction: Direction, { container }: End, peer: End): AllowedPorts => {
     const rules = (container && closureOf(policies, container, direction))?.rules.filter((rule) =>
@@ -107,7 +108,7 @@ export function allowedPorts(policies: readonly Policy[], client: End, server: E
   return commonPorts(portsOf("egress", client, server), portsOf("ingress", server, client));
 }
 
-/** Returns the ports that both have. */
+/** Returns the intersection of two port sets. */
 export function commonPorts(one: AllowedPorts, other: AllowedPorts): AllowedPorts {
   if (one === "all" || other === "all") return one === "all" ? other : one;
   return one.flatMap(({ protocol, ...a }) =>
@@ -128,7 +129,7 @@ function joined(ranges: readonly PortRange[]): readonly PortRange[] {
   return result;
 }
 
-/** Says in words what one end's policies have decided. Undefined if that end is open. */
+/** Formats one direction's decision for display. Returns undefined if that side is not isolated. */
 export function rulingText(direction: Direction, ruling: Ruling): string | undefined {
   if (ruling.ruling === "open") return undefined;
   if (ruling.ruling === "allowed") return `${direction} allowed by ${ruling.policy}, rule ${ruling.rule}`;

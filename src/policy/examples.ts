@@ -5,20 +5,20 @@ import { type Peer, type Policy, peersOf } from "./policy.ts";
 import { isWithin, pointOf } from "./ranges.ts";
 import { matchOf, once, patternsOf } from "./rules.ts";
 
-/** A container with its addresses in a network. */
+/** A container with its name and its addresses on one network. */
 export interface NamedContainer extends Container {
-  /** That of its service, if it is a task. */
+  /** For a task, this is the service name. */
   readonly name: string;
   readonly addresses: readonly IpAddress[];
 }
 
-/** An end that stands for all about which the policies say the same. `members` are the names of these. */
+/** A representative of peers that the policies treat identically. `members` lists their names. */
 export type Example = End & { readonly members: readonly string[] };
 
-/** Nobody knows the addresses of a name before its lookup. This one stands for any on the Internet. */
+/** Stands in for an arbitrary public IP, since a DNS name's addresses are unknown until lookup. */
 const publicAddress = parseAddress("1.0.0.0");
 
-/** What some rule or selector asks for. */
+/** Collects the labels, address ranges and DNS patterns that any rule or selector references. */
 const mentionedIn = once((policies: readonly Policy[]) => {
   const matches = policies
     .flatMap((policy) => [policy.select, ...peersOf(policy).map(({ peer }) => peer)])
@@ -29,14 +29,14 @@ const mentionedIn = once((policies: readonly Policy[]) => {
     digests: new Set(matches.flatMap((match) => (match.kind === "containers" ? split(match.selector) : []))),
     ranges,
     patterns: patternsOf(matches),
-    /** The addresses at which some rule begins or ends to hold. */
+    /** The boundary addresses at which a rule starts or stops matching. */
     edges: ranges.flatMap(({ family, first, last }) =>
       [first, (last + 1n) % size[family]].map((value) => ({ family, value })),
     ),
   };
 });
 
-/** Returns one example of each sort of container. */
+/** Groups containers that the policies treat identically and returns one example per group. */
 export function examplesOf(
   policies: readonly Policy[],
   containers: readonly NamedContainer[],
@@ -66,7 +66,7 @@ export function examplesOf(
   return [...examples.values()];
 }
 
-/** Returns the containers that a peer selects, also by the labels of their images. */
+/** Returns the containers that a peer selects, taking image labels into account. */
 export function selectedBy(peer: Peer, containers: readonly NamedContainer[]): readonly NamedContainer[] {
   const match = matchOf(peer);
   return containers.filter(
@@ -76,8 +76,9 @@ export function selectedBy(peer: Peer, containers: readonly NamedContainer[]): r
 }
 
 /**
- * Returns ends that a peer stands for. If the policies say the same about all of them, they say it about the peer. A selector stands for
- * those of `containers` that match it. If none does, it stands for a container that has nothing but what it asks for.
+ * Expands a peer into representative examples, so that a decision that holds for all of them holds for the
+ * whole peer. A selector expands to the matching `containers`, or, if there are none, to a hypothetical
+ * container with exactly the required labels.
  */
 export function endsOf(
   policies: readonly Policy[],
@@ -118,7 +119,7 @@ export function endsOf(
   }
 }
 
-/** Returns a peer or a selector as one line of YAML. */
+/** Formats a peer or selector as single-line YAML. */
 export function peerText(peer: Peer): string {
   const word = (value: string) =>
     /^[a-z][\w./-]*$|^\d+(\.\d+){3}(\/\d+)?$/i.test(value) && !/^(true|false|null)$/i.test(value)

@@ -13,10 +13,13 @@ import {
 import { merged, parseBlock, without } from "./ranges.ts";
 import type { PolicyScene } from "./scene.ts";
 
-/** The label by which the operator lets a container use more addresses than weft has given it. It is a label, because all engines have those. */
+/**
+ * Label that lets a container use addresses beyond those weft assigned to it. This is a label because every
+ * container engine supports labels.
+ */
 export const allowedAddressesLabel = "weft.allowed-addresses";
 
-/** Reads the label's subnets and addresses, which have commas between them. Throws INVALID_OPTION. */
+/** Parses the label's comma-separated list of subnets and addresses. Throws INVALID_OPTION. */
 export function furtherAddresses(labels: Readonly<Record<string, string>>): readonly Prefix[] {
   try {
     return labels[allowedAddressesLabel]?.split(",").map((text) => parseBlock(text.trim())) ?? [];
@@ -27,15 +30,16 @@ export function furtherAddresses(labels: Readonly<Record<string, string>>): read
   }
 }
 
-/** The further addresses that a container may use. The `floating` ones are among the `ranges`. */
+/** The extra addresses that a container may use. `floating` is a subset of `ranges`. */
 export interface UsableAddresses {
   readonly ranges: readonly PrefixRange[];
   readonly floating: readonly IpAddress[];
 }
 
 /**
- * Returns what each container may use of its further addresses. No subnet gives it a part of its own network. But it can have single
- * addresses of the network that no endpoint has. Such a floating address counts as an address of the first container that may use it.
+ * Computes which of its extra addresses each container may actually use. Subnet entries never grant addresses
+ * inside the container's own network, but single-address entries do if no endpoint holds the address. Each
+ * such floating IP is attributed to the first container allowed to use it.
  */
 export function usableAddresses({ endpoints, subnets }: PolicyScene): ReadonlyMap<Id, UsableAddresses> {
   const found = new Map<Id, UsableAddresses>();

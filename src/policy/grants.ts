@@ -1,4 +1,5 @@
-// The kernel looks a port up once. So the rules of a container become grants, of which no two have the same port.
+// The kernel does a single lookup per port, so a container's rules are compiled into grants with
+// non-overlapping ports.
 
 import { createHash } from "node:crypto";
 import type { PrefixRange } from "../core/index.ts";
@@ -7,11 +8,11 @@ import type { LabelDigests } from "./labels.ts";
 import { merged, type PortRange, portProtocols } from "./ranges.ts";
 import { type Closure, once, type PeerMatch, patternsOf } from "./rules.ts";
 
-/** Some peers that have one number in the kernel. */
+/** A set of peers identified by one group number in nftables. */
 export interface PeerGroup {
-  /** Groups with the same key share the number. */
+  /** Groups with the same key share a group number. */
   readonly key: string;
-  /** 32 bits that follow from the key. */
+  /** A 32-bit hash of the key. */
   readonly hash: number;
   readonly peers: readonly PeerMatch[];
   readonly selectors: readonly LabelDigests[];
@@ -19,21 +20,21 @@ export interface PeerGroup {
   readonly patterns: readonly string[];
 }
 
-/** Some ports, and all peers for which some rule opens them. */
+/** A port range and all the peers that any rule allows on it. */
 export interface Grant {
   readonly ports: PortRange;
   readonly group: PeerGroup;
 }
 
-/** What the containers with one {@link Closure} allow. */
+/** The compiled rules for containers that share an {@link Closure}. */
 export interface Grants {
-  /** The peers of the rules without ports. The number of this group is also that of the closure. */
+  /** Peers from rules with no port list. This group's number also identifies the {@link Closure}. */
   readonly onAllPorts: PeerGroup;
-  /** The kernel looks at single ports first, so their groups include the peers of the ranges around them. */
+  /** Single ports are looked up first, so their groups also include the peers of enclosing ranges. */
   readonly onSomePorts: readonly Grant[];
 }
 
-/** Returns a group of peers. By default its key follows from the peers. */
+/** Builds a peer group. By default, the key is derived from the peers. */
 function groupOf(
   peers: readonly PeerMatch[],
   key = [...new Set(peers.map((peer) => peer.key))].sort().join(),
@@ -48,15 +49,15 @@ function groupOf(
   };
 }
 
-/** Returns all peers that reach one port. */
+/** Returns the group of all peers allowed on a port. */
 export function groupOn({ rules }: Closure, port: Port): PeerGroup {
   return groupOf(rules.filter((rule) => hasPort(rule, port)).flatMap(({ peers }) => peers));
 }
 
-/** Some ports that one rule opens. */
+/** A port range and the peers that a single rule allows on it. */
 type Opening = PortRange & { readonly peers: readonly PeerMatch[] };
 
-/** Returns what a closure allows. */
+/** Compiles the rules of an {@link Closure} into grants. */
 export const grantsOf = once(({ key, rules }: Closure): Grants => {
   const peers = rules.filter(({ ports }) => ports === undefined).flatMap((rule) => rule.peers);
   const openings = rules.flatMap((rule) =>
@@ -71,12 +72,13 @@ export const grantsOf = once(({ key, rules }: Closure): Grants => {
       groups.set(keys, group);
       return { ports, group };
     });
-  // The number stays when the rules change, so a change does not touch each container. But an address that was learnt for a name
-  // lasts as long as its number does, so other names need another number.
+  // Keep the group number stable across rule changes, so that a change does not rewrite every container's
+  // entry. DNS patterns are the exception: learned addresses stay valid as long as the number does, so
+  // changing the patterns must change the number.
   return { onAllPorts: groupOf(peers, `${key} ${patternsOf(peers)}`), onSomePorts };
 });
 
-/** Cuts the ranges of one protocol at each other's ends, and joins the openings of each single port. */
+/** Splits one protocol's port ranges into disjoint pieces and merges the peers of each single port. */
 function disjoint(openings: readonly Opening[]): readonly Opening[] {
   const ranges = openings.filter(({ from, to }) => from < to).sort((a, b) => b.from - a.from);
   const edges = [...new Set(ranges.flatMap(({ from, to }) => [from, to + 1]))].sort((a, b) => a - b);

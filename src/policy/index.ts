@@ -1,4 +1,4 @@
-// What network policies mean, and the rules that enforce them.
+// Network policy semantics and the nftables rules that enforce them.
 // Start with policy.ts, then decide.ts and plan.ts.
 // May import: kernel, store, core.
 

@@ -3,14 +3,14 @@ import { z } from "zod";
 import { serviceLabel, stackLabel } from "../core/index.ts";
 import type { Selector } from "./policy.ts";
 
-/** The length of one digest in characters. They are 48 bits, so no two labels have the same one by chance. */
+/** Digest length in characters. At 48 bits, accidental collisions are negligible. */
 const digestLength = 8;
-/** A container with more labels is told without the further ones, which then allow nothing. */
+/** Maximum digests published per container. Excess labels are dropped and grant no access. */
 const mostDigests = 400;
 
 /**
- * A container's name and labels as the other nodes hear of them: a digest of each, one after the other. Labels may be long, and may
- * have secrets.
+ * A container's name and labels as published to other nodes: one digest each, concatenated. They are hashed
+ * because labels can be long and may contain secrets.
  */
 export const LabelDigests = z
   .string()
@@ -18,11 +18,11 @@ export const LabelDigests = z
   .regex(/^([\w-]{8})*$/);
 export type LabelDigests = z.infer<typeof LabelDigests>;
 
-/** A container, as policies see it. */
+/** The container attributes that policies match on. */
 export interface Container {
-  /** Undefined until its engine has told them. Such a container is closed, and matches no selector. */
+  /** Undefined until the engine reports them. Until then the container is isolated and never matches. */
   readonly labels?: LabelDigests | undefined;
-  /** The labels that its image has chosen. They can close the container, but they allow nothing. */
+  /** Labels inherited from the image. They can isolate the container but never grant access. */
   readonly imageLabels?: LabelDigests | undefined;
 }
 
@@ -30,7 +30,7 @@ function digestOf(...parts: readonly string[]): string {
   return createHash("sha256").update(JSON.stringify(parts)).digest("base64url").slice(0, digestLength);
 }
 
-/** Returns the keys and values of the labels that a selector asks for. */
+/** Returns the label key-value pairs that a selector requires. */
 export function labelsOf({ service, stack, labels = {} }: Selector): readonly (readonly [string, string])[] {
   const pairs = [
     ...Object.entries({ [serviceLabel]: service, [stackLabel]: stack }),
@@ -39,25 +39,25 @@ export function labelsOf({ service, stack, labels = {} }: Selector): readonly (r
   return pairs.flatMap(([key, value]) => (value === undefined ? [] : [[key, value] as const]));
 }
 
-/** Returns the digests of all that a selector asks for. With a container's name and labels, it returns those of the container. */
+/** Returns the digests that a selector requires. Also used to hash a container's name and labels. */
 export function digestsOf({ container, ...selector }: Selector): LabelDigests {
   const digests = labelsOf(selector).map(([key, value]) => digestOf(key, value));
   return [...(container === undefined ? [] : [digestOf(container)]), ...digests].join("");
 }
 
-/** Returns what the other nodes can be told of a container's digests. */
+/** Truncates a container's digests to the maximum that can be published to other nodes. */
 export function toldDigests(digests: LabelDigests): LabelDigests {
   return digests.slice(0, digestLength * mostDigests);
 }
 
-/** Returns the single digests. */
+/** Splits a concatenated digest string into individual digests. */
 export function split(digests: LabelDigests): readonly string[] {
   return Array.from({ length: digests.length / digestLength }, (_, at) =>
     digests.slice(at * digestLength, (at + 1) * digestLength),
   );
 }
 
-/** Whether a container with `labels` has all that a selector asks for. */
+/** Whether `labels` contains every digest that the selector requires. */
 export function selects(selector: LabelDigests, labels: LabelDigests | undefined): boolean {
   if (labels === undefined) return false;
   for (let at = 0; at < selector.length; at += digestLength)

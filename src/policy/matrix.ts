@@ -2,19 +2,19 @@ import { type AllowedPorts, allowedPorts, commonPorts } from "./decide.ts";
 import { type Example, endsOf, examplesOf, type NamedContainer } from "./examples.ts";
 import { type Peer, type Policy, peersOf } from "./policy.ts";
 
-/** Some ends about which the policies say the same. */
+/** A matrix row or column: peers that the policies treat identically. */
 export interface MatrixGroup {
   readonly kind: "containers" | "addresses" | "name" | "external";
   readonly members: readonly string[];
 }
 
-/** Who may reach whom. `ports[client][server]` is undefined where neither is a container. */
+/** A reachability matrix. `ports[client][server]` is undefined if neither side is a container. */
 export interface Matrix {
   readonly groups: readonly MatrixGroup[];
   readonly ports: readonly (readonly (AllowedPorts | undefined)[])[];
 }
 
-/** Returns the matrix of a network's containers, of the addresses and names in its policies, and of all else outside. */
+/** Computes reachability among containers, the policies' CIDRs and DNS names, and all other hosts. */
 export function matrixOf(
   policies: readonly Policy[],
   containers: readonly NamedContainer[],

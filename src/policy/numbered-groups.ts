@@ -1,12 +1,12 @@
 import type { PeerGroup } from "./grants.ts";
 import { type LabelDigests, selects, split } from "./labels.ts";
 
-/** The numbers of one network have so many bits, after those of the network's own number. */
+/** Low bits of a group number that identify the group. The high bits identify the network. */
 const numberBits = 22;
-/** How many networks of one host can have policies. */
+/** Maximum number of networks with policies per host. */
 export const mostNetworks = 2 ** (32 - numberBits) - 1;
 
-/** Gives each group of a network a number. It follows from the group's key, so it outlasts changes of other groups, and restarts. */
+/** Numbers a network's peer groups by hashing their keys, so numbers survive edits and restarts. */
 export class NumberedGroups {
   readonly #first: number;
   readonly #numbers = new Map<string, number>();
@@ -31,7 +31,7 @@ export class NumberedGroups {
     return this.#groups;
   }
 
-  /** Returns a function that finds the numbers of a container's groups, without a look at each group. */
+  /** Builds an index for finding a container's group numbers without scanning every group. */
   byLabels(): (labels: LabelDigests | undefined) => readonly number[] {
     const byFirstDigest = new Map<string, (readonly [LabelDigests, number])[]>();
     for (const [number, { selectors }] of this.#groups)

@@ -1,4 +1,5 @@
-// The part of a plan that follows from the rules. It stays the same while containers of known sorts come and go.
+// The part of a policy plan that is derived from the rules. It is reused as containers start and stop, as
+// long as the same combinations of policies are in use.
 
 import { addressFromBigInt, type PrefixRange } from "../core/index.ts";
 import type { KernelObject } from "../kernel/index.ts";
@@ -11,19 +12,18 @@ import { type Closure, closureOf, directions } from "./rules.ts";
 import type { PolicyScene, ProxiedPort } from "./scene.ts";
 import { element } from "./tables.ts";
 
-/** The result of {@link planRules}. */
 export interface RulesPlan {
   readonly closures: ReadonlySet<Closure>;
   readonly parts: ReadonlyMap<string, readonly KernelObject[]>;
   readonly groups: NumberedGroups;
-  /** Returns the numbers of the groups of which a container is a member. */
+  /** Returns the numbers of the peer groups that a container belongs to. */
   readonly groupsWith: (labels: LabelDigests | undefined) => readonly number[];
 }
 
-/** Each start of a container needs the plan, and a network can have 10,000 rules. */
+/** Cached because every container start needs the plan and a network can have 10,000 rules. */
 const lastPlans = new WeakMap<readonly Policy[], { readonly key: string; readonly plan: RulesPlan }>();
 
-/** Returns the elements for the ports and the addresses in those rules that hold for some container of a scene. */
+/** Builds the nftables port and address elements for rules that apply to at least one container. */
 export function planRules({ number, policies, endpoints, proxied }: PolicyScene): RulesPlan {
   const closures = new Set<Closure>();
   for (const endpoint of endpoints)
@@ -60,7 +60,7 @@ export function planRules({ number, policies, endpoints, proxied }: PolicyScene)
   return plan;
 }
 
-/** Single ports stay out of the map of ranges, whose lookups get slower with its size. */
+/** Single ports get their own map because lookups in the range map slow down as it grows. */
 function portElements({ onAllPorts, onSomePorts }: Grants, groups: NumberedGroups): readonly KernelObject[] {
   const closure = groups.numberOf(onAllPorts);
   return onSomePorts.map(({ ports: { protocol, from, to }, group }) => {
@@ -78,10 +78,14 @@ function rangeElement(group: number, range: PrefixRange): KernelObject {
     : element(`blocks${family}`, [group, keyPartOf(range)]);
 }
 
-/** Returns who may use a proxy's port. It may lead a client to any of the servers, so it takes nobody while their rules for the port differ. */
+/**
+ * Returns the peers allowed on a proxied port. The proxy may pick any backend, so all clients are denied
+ * while the backends' rules for the port differ.
+ */
 function clientsOf(policies: readonly Policy[], { port, servers }: ProxiedPort): PeerGroup | undefined {
   const closures = new Set(servers.flatMap((server) => closureOf(policies, server, "ingress") ?? []));
-  // A task whose labels are still unknown gets no clients, and must not close the port for the other tasks.
+  // A task whose labels are not yet known receives no traffic, so it must not block the port for the other
+  // tasks.
   const known = [...closures].filter(
     (closure) => closure.policies.length > 0 || servers.every(({ labels }) => labels === undefined),
   );

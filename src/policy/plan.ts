@@ -12,21 +12,20 @@ import type { PolicyEndpoint, PolicyScene } from "./scene.ts";
 import { guardNetwork, guardPort, openPort } from "./source-guard.ts";
 import { element, policyTable } from "./tables.ts";
 
-/** The group of which the addresses of some names become members. */
+/** DNS patterns and the peer group that their resolved addresses are added to. */
 interface NameGrant {
   readonly group: number;
   readonly patterns: readonly string[];
 }
 
-/** The result of {@link planPolicies}. */
 export interface PolicyPlan {
-  /** The objects in parts, by names that stay the same. A change of the scene changes only the parts that it concerns. */
+  /** Kernel objects, split into parts with stable names so that a change touches only affected parts. */
   readonly parts: ReadonlyMap<string, readonly KernelObject[]>;
-  /** Returns where the addresses belong that a container looks up. */
+  /** Returns the peer groups that should receive the results of a container's DNS lookups. */
   nameGrants(container: Container): readonly NameGrant[];
 }
 
-/** Returns the objects that enforce a network's policies on this host. It needs nothing but its argument. */
+/** Computes the kernel objects that enforce a network's policies on this host. Pure function. */
 export function planPolicies(scene: PolicyScene): PolicyPlan {
   const { policies, endpoints } = scene;
   const rules = planRules(scene);
@@ -59,11 +58,11 @@ export function planPolicies(scene: PolicyScene): PolicyPlan {
   return { parts, nameGrants };
 }
 
-/** A new container must not cost the work for a thousand others again. */
+/** Cached so that adding one container does not recompute the memberships of all the others. */
 const knownMemberships = once((_: RulesPlan) => new WeakMap<PolicyEndpoint, readonly KernelObject[]>());
 const plainGuard = once((endpoint: PolicyEndpoint) => guardElements(endpoint, []));
 
-/** Returns the elements that close a container, and those that make it a member of its groups. */
+/** Returns the nftables elements that isolate a container and add it to its peer groups. */
 function memberElements(
   policies: readonly Policy[],
   { groups, groupsWith }: RulesPlan,
@@ -72,7 +71,8 @@ function memberElements(
 ): readonly KernelObject[] {
   const { labels, ports } = endpoint;
   const addresses = [...endpoint.addresses, ...floating];
-  // Containers without a policy share Docker's gateway bridge and can forge addresses there. So no selector knows a container by these.
+  // Containers without a policy share Docker's gateway bridge and can spoof addresses on it, so selectors
+  // never match on gateway bridge addresses.
   const onGateway = ports.slice(1).flatMap((port) => port.addresses);
   const judged = [...addresses, ...onGateway];
   return [
@@ -89,7 +89,10 @@ function memberElements(
   ];
 }
 
-/** Returns the elements that keep a container out of the groups whose `except` names it, although they have its `address` on Docker's gateway bridge. */
+/**
+ * Returns the elements that exclude a container from groups whose CIDR covers its `address` on Docker's
+ * gateway bridge, but whose `except` list covers its address on this network.
+ */
 function exceptedElements(
   groups: RulesPlan["groups"],
   address: IpAddress,
@@ -104,7 +107,7 @@ function exceptedElements(
 function guardElements({ ports }: PolicyEndpoint, further: readonly PrefixRange[]): readonly KernelObject[] {
   return ports.flatMap((port, nth) => [
     ...guardPort(port, nth === 0 ? further : []),
-    // A gateway sends ICMP errors about the connections of others, so its addresses stay out of this set.
+    // Leave out containers that act as routers, since they send ICMP errors about other hosts' connections.
     ...(further.length > 0 ? [] : port.addresses).map((address) =>
       element(`same${familyOf(address)}`, [address, address]),
     ),

@@ -1,10 +1,10 @@
-// The one form of a policy: in files, in the HTTP API, and in records.
+// The policy schema, shared by policy files, the HTTP API and stored records.
 
 import { z } from "zod";
 import { containsPrefix, messageOf } from "../core/index.ts";
 import { parseBlock, parsePorts } from "./ranges.ts";
 
-/** Returns the schema of a value that `parse` accepts. What `parse` throws becomes the message. */
+/** Refines a schema with `parse`. Any error it throws becomes the validation message. */
 function checkedBy<T>(schema: z.ZodType<T>, parse: (value: T) => unknown) {
   return schema.superRefine((value, context) => {
     try {
@@ -49,11 +49,11 @@ const selectorKeys = {
   container: Name.optional().meta({ description: "The container has this name." }),
 };
 
-/** Some containers of a network. A container has to match all keys, so `{}` is every container. */
+/** Selects containers on a network. All keys must match, so `{}` selects every container. */
 const Selector = z.strictObject(selectorKeys).meta({ id: "PolicySelector" });
 export type Selector = z.infer<typeof Selector>;
 
-/** The other end of a connection: containers of the same network, addresses, or names that weft's resolver looks up. */
+/** The remote side of a connection: containers on the same network, a CIDR block, or a DNS name. */
 export const Peer = z
   .strictObject({
     ...selectorKeys,
@@ -80,13 +80,13 @@ function isOutside(part: string, block: string): boolean {
   return areValid && !containsPrefix(parseBlock(block), parseBlock(part));
 }
 
-/** Only a container's own lookups say which addresses a name has, so a name cannot be a client. */
+/** DNS names cannot be clients, because their addresses are learned from a container's own lookups. */
 const Client = Peer.superRefine(({ dns }, context) => {
   if (dns !== undefined)
     context.addIssue({ code: "custom", path: ["dns"], message: "only egress can have names: use cidr" });
 });
 
-/** In Kubernetes an empty list allows everything, which surprises people. */
+/** An optional, non-empty list. Avoids the Kubernetes pitfall where an empty list allows everything. */
 function someOf<Item extends z.ZodType>(item: Item, description: string) {
   return z
     .array(item)
@@ -97,7 +97,7 @@ function someOf<Item extends z.ZodType>(item: Item, description: string) {
 
 const ports = someOf(Ports, "Default: all ports and protocols, and ping.");
 
-/** A connection that has to be allowed, or denied. */
+/** An assertion that a connection is allowed or denied. */
 const PolicyTest = z
   .strictObject({
     from: Client.optional().meta({ description: "Default: the containers that the policy selects." }),
@@ -108,7 +108,7 @@ const PolicyTest = z
   .meta({ id: "PolicyTest" });
 export type PolicyTest = z.infer<typeof PolicyTest>;
 
-/** Says which connections some containers of a network may accept and open. */
+/** Defines the inbound and outbound connections allowed for selected containers on a network. */
 export const Policy = z
   .strictObject({
     name: Name,
@@ -135,7 +135,7 @@ export const Policy = z
   .meta({ id: "Policy" });
 export type Policy = z.infer<typeof Policy>;
 
-/** Returns the peers of all rules of a policy, each with its place, such as `ingress.0.from.1`. */
+/** Returns every peer in a policy's rules along with its path, such as `ingress.0.from.1`. */
 export function peersOf({
   ingress = [],
   egress = [],

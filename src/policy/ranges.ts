@@ -1,4 +1,4 @@
-// Ports and addresses, as rules give them.
+// Port and address ranges used in policy rules.
 
 import {
   addressFromBigInt,
@@ -17,14 +17,14 @@ import {
 /** The protocols that have ports. */
 export const portProtocols = ["tcp", "udp", "sctp"] as const;
 
-/** The ports `from` to `to`, both included. */
+/** An inclusive port range. */
 export interface PortRange {
   readonly protocol: (typeof portProtocols)[number];
   readonly from: number;
   readonly to: number;
 }
 
-/** Reads `5432`, `53/udp` or `9100-9110/tcp`. Throws RangeError. */
+/** Parses `5432`, `53/udp` or `9100-9110/tcp`. Throws RangeError. */
 export function parsePorts(value: string | number): PortRange {
   const [, first, last = first, name = "tcp"] =
     /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(\w+))?$/.exec(String(value)) ?? [];
@@ -36,17 +36,17 @@ export function parsePorts(value: string | number): PortRange {
   );
 }
 
-/** Returns a range as a policy's file has it. */
+/** Formats a port range in policy file syntax. */
 export function portsText({ protocol, from, to }: PortRange): string {
   return `${from}${to === from ? "" : `-${to}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
 }
 
-/** Reads a subnet, or one address. Throws INVALID_PREFIX and INVALID_ADDRESS. */
+/** Parses a subnet or a single address. Throws INVALID_PREFIX or INVALID_ADDRESS. */
 export function parseBlock(text: string): Prefix {
   return text.includes("/") ? parsePrefix(text) : prefixOf(parseAddress(text), bitsOf(familyOf(text)));
 }
 
-/** Returns what is left of `ranges` without `holes`. */
+/** Subtracts `holes` from `ranges`. */
 export function without(
   ranges: readonly PrefixRange[],
   holes: readonly PrefixRange[],
@@ -61,7 +61,7 @@ export function without(
   return holes.reduce((left, hole) => left.flatMap((range) => cut(range, hole)), ranges);
 }
 
-/** Returns ranges that have the same addresses, and of which no two overlap. The kernel refuses ranges that do. */
+/** Merges overlapping ranges, which the kernel would reject. */
 export function merged(ranges: readonly PrefixRange[]): readonly PrefixRange[] {
   const result: PrefixRange[] = [];
   for (const range of ranges.toSorted((a, b) => a.family - b.family || Number(a.first - b.first))) {
@@ -72,23 +72,23 @@ export function merged(ranges: readonly PrefixRange[]): readonly PrefixRange[] {
   return result;
 }
 
-/** An address as a number. */
+/** An IP address in numeric form. */
 export interface Point {
   readonly family: Family;
   readonly value: bigint;
 }
 
-/** Returns an address in the form in which ranges have their ends. */
+/** Converts an address to numeric form for comparison with range bounds. */
 export function pointOf(address: IpAddress): Point {
   return { family: familyOf(address), value: addressToBigInt(address) };
 }
 
-/** Whether one of the ranges has the address. */
+/** Whether any of the ranges contains the address. */
 export function isWithin(ranges: readonly PrefixRange[], { family, value }: Point): boolean {
   return ranges.some((range) => range.family === family && range.first <= value && value <= range.last);
 }
 
-/** Returns a range as a part of an element's key. */
+/** Converts a range to an interval for use in an nftables element key. */
 export function keyPartOf({ family, first, last }: PrefixRange) {
   return { from: addressFromBigInt(family, first), to: addressFromBigInt(family, last) };
 }

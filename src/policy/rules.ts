@@ -1,18 +1,18 @@
-// Reads policies into the rules that hold for one container.
+// Compiles policies into the rules that apply to a single container.
 
 import { defaultPrefix, type PrefixRange, rangeOf } from "../core/index.ts";
 import { type Container, digestsOf, type LabelDigests, selects } from "./labels.ts";
 import type { Peer, Policy } from "./policy.ts";
 import { type PortRange, parseBlock, parsePorts, without } from "./ranges.ts";
 
-/** `ingress` is about the connections that a container accepts, and `egress` about those that it opens. */
+/** `ingress` covers a container's inbound connections and `egress` its outbound connections. */
 export const directions = ["egress", "ingress"] as const;
 export type Direction = (typeof directions)[number];
 
-/** The ends that one peer of a rule stands for. Peers with the same `key` stand for the same ends. */
+/** A rule's peer in compiled form. Peers with the same `key` match the same traffic. */
 export type PeerMatch = { readonly key: string } & (
   | { readonly kind: "containers"; readonly selector: LabelDigests }
-  /** The `ranges` lack the `holes` already. */
+  /** `holes` have already been subtracted from `ranges`. */
   | {
       readonly kind: "addresses";
       readonly ranges: readonly PrefixRange[];
@@ -21,21 +21,21 @@ export type PeerMatch = { readonly key: string } & (
   | { readonly kind: "name"; readonly pattern: string }
 );
 
-/** One rule of a policy. */
+/** A compiled policy rule. */
 export interface Rule {
   readonly policy: string;
-  /** Its place in the policy's list, from 1. */
+  /** The rule's 1-based position in the policy. */
   readonly number: number;
   readonly peers: readonly PeerMatch[];
-  /** Undefined stands for all ports and protocols. */
+  /** Undefined means all ports and protocols. */
   readonly ports: readonly PortRange[] | undefined;
 }
 
-/** What holds for a container that is closed in one direction. */
+/** The rules for a container that is isolated in one direction. All other traffic is denied. */
 export interface Closure {
-  /** The same for all containers of a network that have the same rules. */
+  /** Shared by all containers on a network that have the same rules. */
   readonly key: string;
-  /** The names of the policies that close the container. None if its labels are unknown. */
+  /** Names of the policies that isolate the container. Empty if its labels are not yet known. */
   readonly policies: readonly string[];
   readonly rules: readonly Rule[];
 }
@@ -47,7 +47,7 @@ const anybody: PeerMatch = {
   holes: [],
 };
 
-/** Returns the ends that a peer stands for. */
+/** Compiles a peer into a matcher. */
 export function matchOf({ cidr, except = [], dns, ...selector }: Peer): PeerMatch {
   if (dns !== undefined) {
     const pattern = dns.toLowerCase().replace(/\.$/, "");
@@ -67,7 +67,7 @@ export function matchOf({ cidr, except = [], dns, ...selector }: Peer): PeerMatc
   return { kind: "containers", key: `containers ${digests}`, selector: digests };
 }
 
-/** A policy in the form in which it is applied. A direction that it leaves open has no list. */
+/** A compiled policy. The rule list is undefined for a direction that the policy does not restrict. */
 type ReadPolicy = { readonly name: string; readonly selector: LabelDigests } & Readonly<
   Record<Direction, readonly Rule[] | undefined>
 >;
@@ -87,7 +87,7 @@ function readPolicy({ name, select, ingress, egress }: Policy): ReadPolicy {
   };
 }
 
-/** Returns a function that computes its result only once for each argument. The argument must never change. */
+/** Memoizes a function by the identity of its argument, which must be immutable. */
 export function once<Argument extends object, Result>(
   compute: (argument: Argument) => Result,
 ): (argument: Argument) => Result {
@@ -99,19 +99,22 @@ export function once<Argument extends object, Result>(
   };
 }
 
-/** Each packet's judgement and each plan needs the policies in this form, and a network can have 10,000 rules. */
+/** Memoized because every evaluation and plan needs this, and a network can have 10,000 rules. */
 const readAll = once((policies: readonly Policy[]) => ({
   all: policies.map(readPolicy),
   closures: new Map<string, Closure>(),
   ofContainers: new WeakMap<Container, Readonly<Record<Direction, Closure | undefined>>>(),
 }));
 
-/** Returns the policies that are not only audited. */
+/** Filters out policies in audit mode. */
 export const enforced = once((policies: readonly Policy[]): readonly Policy[] =>
   policies.filter(({ mode }) => mode !== "audit"),
 );
 
-/** Returns what holds for a container in one direction, or undefined if it is open. `policies` are all of its network. */
+/**
+ * Returns a container's rules for one direction, or undefined if it is not isolated. `policies` must be the
+ * full list for its network.
+ */
 export function closureOf(
   policies: readonly Policy[],
   container: Container,
@@ -149,10 +152,10 @@ function findClosure(
   return closure;
 }
 
-/** Returns the patterns of the names among some peers. */
+/** Returns the distinct DNS patterns among the peers. */
 export function patternsOf(peers: readonly PeerMatch[]): readonly string[] {
   return [...new Set(peers.flatMap((peer) => (peer.kind === "name" ? peer.pattern : [])))];
 }
 
-/** Returns the patterns of the names that a closed container may look up. */
+/** Returns the DNS patterns that an isolated container is allowed to resolve. */
 export const namesOf = once(({ rules }: Closure) => patternsOf(rules.flatMap(({ peers }) => peers)));

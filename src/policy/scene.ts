@@ -1,4 +1,4 @@
-// What planPolicies() needs to know. No part of a scene may change afterwards, because the plan remembers its results by them.
+// Inputs to `planPolicies`. They must be immutable, because the planner caches results by object identity.
 
 import type { Family, Id, IpAddress, Prefix } from "../core/index.ts";
 import type { Port } from "./decide.ts";
@@ -10,36 +10,39 @@ import type { GuardedPort } from "./source-guard.ts";
 export interface PolicyEndpoint extends Container {
   readonly id: Id;
   readonly addresses: readonly IpAddress[];
-  /** Its port on the network's bridge, and perhaps one on Docker's gateway bridge. None for a container of another host. */
+  /** Its port on the network's bridge, then any port on Docker's gateway bridge. Empty if remote. */
   readonly ports: readonly GuardedPort[];
-  /** What the operator allows the container besides its own addresses. */
+  /** Extra addresses that the operator allows the container to use. */
   readonly further: readonly Prefix[];
 }
 
-/** A port of the host on which a proxy may take the clients of a container's port. */
+/** A published host port whose clients may reach the container through the userland proxy. */
 export interface ProxiedPort {
   readonly family: Family;
-  /** Undefined stands for all addresses. */
+  /** Undefined means all addresses. */
   readonly hostAddress: IpAddress | undefined;
   readonly hostPort: number;
   readonly port: Port;
-  /** A port of the routing mesh has several. */
+  /** The backend containers. A routing mesh port can have more than one. */
   readonly servers: readonly Container[];
 }
 
-/** One network with its policies, as one host has it. */
+/** One host's view of a network and its policies. */
 export interface PolicyScene {
-  /** From 1 to mostNetworks. No other network of the host has it. */
+  /** Between 1 and `mostNetworks`, and unique among the host's networks. */
   readonly number: number;
-  /** Only those that are enforced. */
+  /** Excludes policies in audit mode. */
   readonly policies: readonly Policy[];
-  /** The network's own bridge, and then Docker's gateway bridge if some container has a port there. */
+  /** The network's bridge, followed by Docker's gateway bridge if any container is attached to it. */
   readonly bridges: readonly string[];
   readonly isOverlay: boolean;
   readonly subnets: readonly Prefix[];
-  /** Those of all hosts. The client's host judges for the server too, because it knows best who the client is. */
+  /**
+   * Endpoints on all hosts. The client's host also evaluates the server's ingress rules, because it can
+   * identify the client most reliably.
+   */
   readonly endpoints: readonly PolicyEndpoint[];
   readonly proxied: readonly ProxiedPort[];
-  /** The ports of this host's tasks to which the routing mesh leads. The other nodes reach them. */
+  /** Ports of local tasks that back the routing mesh. Other nodes are always allowed to reach them. */
   readonly meshed: readonly { readonly address: IpAddress; readonly port: Port }[];
 }

@@ -1,4 +1,5 @@
-// Policies know containers by their addresses. This table lets a container use only its own.
+// Anti-spoofing. Policies identify containers by address, so this nftables table restricts each container to
+// its own addresses.
 
 import {
   type Family,
@@ -23,17 +24,20 @@ import { keyPartOf } from "./ranges.ts";
 const { accept, concat, drop, goTo, masked, match, meta, payload, rules, set } = nftables;
 
 const sets = {
-  /** The bridge ports of the containers on networks with policies. */
+  /** Bridge ports of containers on networks with policies. */
   ports: { key: ["ifname"] },
-  /** Those whose containers are open for ingress. Only they get broadcasts and multicasts, which have no single server. */
+  /**
+   * Ports without ingress isolation. Only these receive broadcast and multicast traffic, which has no single
+   * destination to evaluate.
+   */
   open: { key: ["ifname"] },
   /** The broadcast addresses of the networks' subnets. */
   broadcasts: { key: ["ipv4_addr"] },
-  /** Each port with its container's MAC address, and with each of its IP addresses. */
+  /** Binds each port to its container's MAC and IP addresses. */
   macs: { key: ["ifname", "ether_addr"] },
   own4: { key: ["ifname", "ether_addr", "ipv4_addr"] },
   own6: { key: ["ifname", "ether_addr", "ipv6_addr"] },
-  /** The further addresses that the operator has allowed. */
+  /** Extra addresses allowed by the operator. */
   further4: { key: ["ifname", "ipv4_addr"], interval: true },
   further6: { key: ["ifname", "ipv6_addr"], interval: true },
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
@@ -41,7 +45,7 @@ const sets = {
 const [iifname, oifname] = [meta("iifname"), meta("oifname")];
 const [sender, receiver] = [payload("ether saddr"), payload("ether daddr")];
 
-/** The types of ICMPv6 of RFC 4861 §4, and the reports of RFC 2710 §3 and RFC 3810 §5.2. */
+/** ICMPv6 types for neighbor discovery (RFC 4861 §4) and MLD reports (RFC 2710 §3, RFC 3810 §5.2). */
 const icmpv6 = {
   routerSolicitation: 133,
   solicitation: 135,
@@ -49,23 +53,23 @@ const icmpv6 = {
   redirect: 137,
   reports: [131, 132, 143],
 } as const;
-/** The bytes of a solicitation or an advertisement with one option (RFC 4861 §4.3, §4.4). */
+/** Size of a neighbor solicitation or advertisement with one option (RFC 4861 §4.3, §4.4). */
 const longestDiscovery = 32;
 const hasType = (type: nftables.Operand) => match(payload("icmpv6 type"), "==", type);
-/** An extension header could hide the fields that the rules read. */
+/** Rules out extension headers, which could hide the fields that the rules inspect. */
 const isPlain = [
   match(payload("ip6 nexthdr"), "==", "icmpv6"),
   match(payload("ip6 hoplimit"), "==", 255),
 ] as const;
 const isReport = [match(payload("ip6 daddr"), "==", "ff02::/16"), hasType(icmpv6.reports)] as const;
 
-/** Matches the packets without which IPv6 finds no neighbour. */
+/** Matches the packets required for IPv6 neighbor discovery. */
 export const neighbourDiscovery = [
   [...isPlain, hasType([icmpv6.solicitation, icmpv6.advertisement])],
   isReport,
 ] as const;
 
-/** Returns the rules that accept a frame of a port if it has one of its container's addresses. */
+/** Returns rules that accept a frame if `address` belongs to the container on `port`. */
 function ifOwn(
   family: Family,
   port: nftables.Term,
@@ -89,7 +93,7 @@ const advertised = ifOwn(6, iifname, sender, payload("icmpv6 taddr"), hasType(ic
 
 const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> = {
   source: [
-    // br_netfilter lets a frame with a VLAN tag pass, and the receiver ignores the tag of VLAN 0.
+    // Drop tagged frames: they bypass br_netfilter, and the receiver treats VLAN 0 as untagged.
     [match(payload("ether type"), "==", ["vlan", "8021ad"]), drop],
     from4.given,
     [match(concat(iifname, sender), "!=", set("macs")), drop],
@@ -103,7 +107,8 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
     [...isReport, match(payload("ip6 saddr"), "==", ["::", "fe80::/10"]), accept],
     [drop],
   ],
-  // These packets belong to no connection, so no policy judges them. They get no room for other data.
+  // Neighbor discovery is untracked and bypasses policies, so limit the packet size to prevent data
+  // smuggling.
   discovery: [
     [match(payload("ip6 nexthdr"), "!=", "icmpv6"), drop],
     [match(payload("ip6 length"), ">", longestDiscovery), drop],
@@ -111,9 +116,10 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
     ...[from6.given, from6.further].map((rule) => rule.with(-1, goTo("discovered"))),
     [drop],
   ],
-  // A container is no router, and tells its neighbours only of its own addresses.
+  // Containers may not send router messages and may advertise only their own addresses.
   discovered: [[hasType(icmpv6.solicitation), accept], advertised.given, advertised.further, [drop]],
-  // A frame to another address would be judged as if it were for somebody else.
+  // Check the destination too, since a frame with another IP would be evaluated against the wrong container's
+  // policies.
   target: [
     to4.given,
     to6.given,
@@ -143,7 +149,10 @@ const isUnjudged = [
   match(payload("ether type"), "!=", "arp"),
 ] as const;
 
-/** It is constant. br_netfilter passes frames to the rules for IP at the priorities -1 and 0, and after the hook `postrouting`. */
+/**
+ * The static anti-spoofing table. Its priorities are relative to br_netfilter, which runs the IP rules at
+ * priorities -1 and 0 and after the `postrouting` hook.
+ */
 const guardTable: NftTableObject = {
   kind: "nft-table",
   netns: hostNetns,
@@ -153,7 +162,7 @@ const guardTable: NftTableObject = {
     sets,
     chains: {
       prerouting: filterChain("prerouting", -210, [[match(iifname, "in", set("ports")), goTo("source")]]),
-      // Without the module br_netfilter, no policy sees a frame. Then no frame passes.
+      // Fail closed: without the br_netfilter module, policies never see bridged frames, so drop them.
       forward: filterChain("forward", 10, [
         [...isUnjudged, match(iifname, "in", set("ports")), drop],
         [...isUnjudged, match(oifname, "in", set("ports")), drop],
@@ -168,20 +177,20 @@ const guardTable: NftTableObject = {
 
 const element = elementOf(policyTableName, sets, "bridge");
 
-/** Returns what a network with these subnets needs for its {@link guardPort}s. */
+/** Returns the per-network objects that {@link guardPort} depends on. */
 export function guardNetwork(subnets: readonly Prefix[]): readonly KernelObject[] {
   const broadcasts = subnets.filter((subnet) => familyOf(subnet) === 4).map(lastAddress);
   return [guardTable, ...broadcasts.map((address) => element("broadcasts", [address]))];
 }
 
-/** A container's port on a bridge, with the addresses that the container has got there. */
+/** A container's bridge port and the addresses assigned to it. */
 export interface GuardedPort {
   readonly link: string;
   readonly mac: MacAddress;
   readonly addresses: readonly IpAddress[];
 }
 
-/** Returns the elements that keep a port to its addresses. `further` must not overlap. */
+/** Returns the set elements that restrict a port to its addresses. `further` must not overlap. */
 export function guardPort(
   { link, mac, addresses }: GuardedPort,
   further: readonly PrefixRange[],
@@ -194,7 +203,7 @@ export function guardPort(
   ];
 }
 
-/** Returns the element that lets broadcasts and multicasts reach a port. */
+/** Returns the set element that lets broadcast and multicast traffic reach a port. */
 export function openPort({ link }: GuardedPort): KernelObject {
   return element("open", [link]);
 }

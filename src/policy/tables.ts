@@ -1,4 +1,4 @@
-// The host's table that judges connections. docs/internals/policy.md follows a packet through it.
+// The nftables table that enforces policies. See docs/internals/policy.md for a packet walkthrough.
 
 import { type Family, familyOf, type IpAddress } from "../core/index.ts";
 import {
@@ -34,51 +34,51 @@ const {
   withBits,
 } = nftables;
 
-/** How long an address stays open after its name was looked up, or after its last packet, in seconds. */
+/** How long an address learned from DNS stays allowed after the lookup or the last packet. */
 const learntSeconds = 3600;
-/** How long the kernel remembers a refused connection, in seconds. */
+/** How long the kernel keeps a record of a denied connection. */
 export const refusalSeconds = 600;
-/** Each source gets so many new refusals remembered. A flood then leaves room for those of the others. */
+/** Per-source rate limit on new denial records, so that one flood cannot crowd out other sources. */
 const refusalLimit = { kind: "limit", of: "packets", rate: 30n, perSeconds: 60n, burst: 200 } as const;
 
 const remembering = { dynamic: true, size: 262_144, timeoutMs: refusalSeconds * 1000 } as const;
 
-/** A `classid` is the number of a closure, or of a group of peers; see grants.ts. */
+/** Defines one family's sets. A `classid` identifies a rule set or a peer group (see grants.ts). */
 function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
   return {
-    /** The closure of each container that is closed in this direction, on all hosts. */
+    /** Maps each container isolated in this direction, on any host, to its rule set. */
     egress: { key: [address], data: ["classid"] },
     ingress: { key: [address], data: ["classid"] },
-    /** The members of each group: containers and single addresses, ranges, and the addresses of names with the client that has asked. */
+    /** Peer group members: single addresses, address ranges, and per-client addresses learned from DNS. */
     peers: { key: ["classid", address] },
     blocks: { key: ["classid", address], interval: true },
     learnt: { key: ["classid", address, address], ...remembering, timeoutMs: learntSeconds * 1000 },
-    /** The addresses on Docker's gateway bridge for which a group's ranges do not count. */
+    /** Addresses on Docker's gateway bridge that are excluded from a group's ranges. */
     excepted: { key: ["classid", address] },
-    /** The group that may use a published port of a closed container, on one address of the host or on any. */
+    /** The peer group allowed on an isolated container's published port, for one host address or all. */
     proxied: { key: [address, "inet_proto", "inet_service"], data: ["classid"] },
     any: { key: ["inet_proto", "inet_service"], data: ["classid"] },
-    /** Each address of this host's containers, twice. A rule cannot compare two fields in another way. */
+    /** Each local container address paired with itself, since nftables cannot compare two fields directly. */
     same: { key: [address, address] },
-    /** The addresses of the other nodes on overlays, and the ports of this host's tasks to which the routing mesh leads. */
+    /** Other nodes' overlay addresses, and the local task ports that back the routing mesh. */
     nodes: { key: [address] },
     meshed: { key: [address, "inet_proto", "inet_service"] },
-    /** The bridges on which some container has further addresses, each with its own subnet; see zones.ts. */
+    /** Bridge and subnet of each network where a container has extra addresses. See zones.ts. */
     routers: { key: ["ifname", address], interval: true },
     /** The subnets of the networks with policies. */
     subnets: { key: [address], interval: true },
-    /** Client, server, protocol and port of what was refused lately, with a counter. */
+    /** Recently denied connections (client, server, protocol, port), each with a counter. */
     refused: { key: [address, address, "inet_proto", "inet_service"], ...remembering },
-    /** What each source has used of {@link refusalLimit}, and how many of its packets were over it. */
+    /** Per-source state for {@link refusalLimit}, and the number of packets that exceeded it. */
     quota: { key: [address], ...remembering },
     lost: { key: [address], ...remembering },
-    /** The same for all outsiders of each server together. */
+    /** Like `quota` and `lost`, but shared by all external clients of a server. */
     outerQuota: { key: [address], ...remembering },
     outerLost: { key: [address], ...remembering },
   } as const satisfies Readonly<Record<string, nftables.SetType>>;
 }
 
-/** Returns the members of an object with a family's number after each name. */
+/** Appends the address family (4 or 6) to each key of an object. */
 function numbered<Members extends object, F extends Family>(family: F, members: Members) {
   const entries = Object.entries(members).map(([name, member]) => [`${name}${family}`, member]);
   return Object.fromEntries(entries) as {
@@ -89,7 +89,7 @@ function numbered<Members extends object, F extends Family>(family: F, members: 
 const sets = {
   /** The bridges of the networks with policies. */
   bridges: { key: ["ifname"] },
-  /** The group of each port of a closure. */
+  /** Maps a rule set and port to the peer group allowed on that port. */
   ports: { key: ["classid", "inet_proto", "inet_service"], data: ["classid"] },
   ranges: { key: ["classid", "inet_proto", "inet_service"], data: ["classid"], interval: true },
   /** See zones.ts. */
@@ -99,12 +99,18 @@ const sets = {
   ...numbered(6, setsOf("ipv6_addr")),
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
 
-/** The rules keep the number of a closure, and then of a group, in the packet's priority. nft cannot list rules that join two lookups. */
+/**
+ * The packet priority serves as a scratch register for the rule set number and then the group number, because
+ * nft cannot list rules that chain two lookups.
+ */
 const number = meta("priority");
 const lookUp = (key: nftables.Term, name: string) => setMeta("priority", map(key, name, ["classid"]));
 const port = [ct("protocol"), ct("proto-src", "reply")] as const;
 
-/** The ends of a packet's connection after NAT, in both directions. So a change of the policies holds for open connections too. */
+/**
+ * Returns expressions for a connection's client and post-NAT server. They work for packets in either
+ * direction, so policy changes also apply to established connections.
+ */
 function endsIn(family: Family) {
   const header = family === 4 ? "ip" : "ip6";
   return {
@@ -118,7 +124,7 @@ function endsIn(family: Family) {
 
 type Chains = Readonly<Record<string, readonly (readonly nftables.Clause[])[]>>;
 
-/** The rules that return if an address is a member of the packet's group. */
+/** Rules that return from the chain if `address` is in the peer group selected for the packet. */
 function memberRules(family: Family, address: nftables.Term): readonly nftables.Clause[][] {
   const key = concat(number, address);
   return [
@@ -127,7 +133,7 @@ function memberRules(family: Family, address: nftables.Term): readonly nftables.
   ];
 }
 
-/** The chains that judge one direction. They return if a rule allows the connection. */
+/** The chains that evaluate ingress or egress. They return if a rule allows the connection. */
 function directionChains(family: Family, direction: "egress" | "ingress"): Chains {
   const { client, server } = endsIn(family);
   const [own, peer] = direction === "egress" ? [client, server] : [server, client];
@@ -139,7 +145,8 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
       ? [[match(learnt, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learnt), goBack]]
       : []),
   ];
-  // Another node has judged the real client, and sends under its own address for its proxy, its programs and its containers.
+  // Allow routing mesh traffic from other nodes. The sending node has already checked the real client, and
+  // uses its own source address for its proxy, processes and containers.
   const isByMesh = [
     match(client, "in", set(`nodes${family}`)),
     match(concat(server, ...port), "in", set(`meshed${family}`)),
@@ -160,11 +167,11 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
   };
 }
 
-/** SYN among TCP's flags (RFC 9293 §3.1), and the ports below those that Linux gives to clients (ip(7)). */
+/** The TCP SYN flag (RFC 9293 §3.1), and the ports below Linux's ephemeral range (ip(7)). */
 const synFlag = 0x02;
 const serverPorts = { from: 0, to: 32_767 } as const;
 
-/** The chains for the packets of one family. */
+/** The chains for one address family. */
 function familyChains(family: Family): Chains {
   const { client, server, source, destination } = endsIn(family);
   const of = (name: string) => `${name}${family}`;
@@ -177,7 +184,8 @@ function familyChains(family: Family): Chains {
   return {
     [of("judge")]: [
       [match(ct("state"), "lacks", ["new", "established"]), jump(of("unusual"))],
-      // A client can make conntrack forget a cut connection, by a reset. Its server must not begin it again as a client.
+      // A client can clear a blocked connection from conntrack by sending RST. The server's next packet must
+      // not recreate the entry with the roles reversed.
       [
         match(ct("state"), "has", "new"),
         match(payload("tcp flags"), "lacks", synFlag),
@@ -191,12 +199,12 @@ function familyChains(family: Family): Chains {
     ],
     [of("unusual")]: [
       [match(ct("state"), "has", "related"), goTo(of("related"))],
-      // A router has lowered the hop limit by now, so these packets stay on their bridge.
+      // Routing would have decremented the hop limit by now, so matching packets cannot leave their bridge.
       ...(family === 6 ? neighbourDiscovery.map((kind) => [...kind, goTo("allow")]) : []),
       [lookUp(source, of("egress")), drop],
       [lookUp(destination, of("ingress")), drop],
     ],
-    // An ICMP error can carry data. So a container may send errors only about its own connections.
+    // ICMP errors can carry data, so a container may send them only for its own connections.
     [of("related")]: [
       [match(concat(source, source), "!=", set(of("same"))), goBack],
       [match(concat(source, client), "in", set(of("same"))), goBack],
@@ -211,7 +219,7 @@ function familyChains(family: Family): Chains {
       [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
       ...rememberFor(client, "quota", "lost"),
     ],
-    // An outsider can forge any number of addresses, so the outsiders of a server share one limit.
+    // An external host can spoof any number of addresses, so a server's external clients share one limit.
     [of("refuse-outsider")]: rememberFor(server, "outerQuota", "outerLost"),
   };
 }
@@ -220,8 +228,9 @@ const fromBridges = match(meta("iifname"), "in", set("bridges"));
 const families = [4, 6] as const;
 
 /**
- * A proxy connects to the container from the host, which always passes. So its client is judged on the way to the proxy. These rules
- * read the packet and not its connection, because a socket also takes some packets that conntrack calls invalid.
+ * The proxy connects from the host, which is always allowed, so its clients are checked before they reach it.
+ * These rules match on packet headers rather than conntrack state, because sockets accept some packets that
+ * conntrack considers invalid.
  */
 function proxiedRules(family: Family): readonly nftables.Clause[][] {
   const { isOfFamily, destination } = endsIn(family);
@@ -247,7 +256,7 @@ function filterChain(
   return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
 }
 
-/** It is constant. Its chains run before those of weft's other tables, and only drop. */
+/** The static policy table. It runs before weft's other tables and can only restrict traffic. */
 export const policyTable: NftTableObject = {
   kind: "nft-table",
   netns: hostNetns,
@@ -275,7 +284,7 @@ export const policyTable: NftTableObject = {
           jump(`related${family}`),
         ]),
         ...families.flatMap(proxiedRules),
-        // The host's own programs reach each container of the host.
+        // Host processes can reach every local container, so accept the replies.
         [match(ct("direction"), "==", "reply"), accept],
         [fromBridges, goTo("judge")],
       ]),
@@ -286,15 +295,15 @@ export const policyTable: NftTableObject = {
   },
 };
 
-/** Returns an element of one of the sets of {@link policyTable}. */
+/** Builds an element for one of the sets in {@link policyTable}. */
 export const element = elementOf(policyTableName, sets);
 
-/** Returns the element that makes an address a member of a group, for the one client that has looked up its name. */
+/** Returns the element that adds a resolved address to a group, only for the client that resolved it. */
 export function learntAddress(group: number, server: IpAddress, client: IpAddress): NftElementObject {
   return element(`learnt${familyOf(server)}`, [group, server, client]);
 }
 
-/** The sets in which the kernel remembers refusals, as elements without a key. */
+/** The sets that record denied connections, represented as elements with an empty key. */
 export const refusalSets = {
   refused: families.map((family) => element(`refused${family}`, [])),
   lost: families.map((family) => element(`lost${family}`, [])),

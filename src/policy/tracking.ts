@@ -2,14 +2,16 @@ import { familyOf, type IpAddress, type MacAddress } from "../core/index.ts";
 import { hostNetns, type KernelObject } from "../kernel/index.ts";
 import { element, policyTable } from "./tables.ts";
 
-/** The bridge of a network. */
 export interface Bridge {
   readonly name: string;
-  /** Set for an overlay: the MAC address of this node. */
+  /** This node's MAC address. Set only for overlay networks. */
   readonly nodeMac?: MacAddress | undefined;
 }
 
-/** Returns the objects by which conntrack and the rules for IP see the frames between the containers on a bridge. `nodes` are the other nodes' addresses there. */
+/**
+ * Returns the kernel objects that pass container-to-container traffic on a bridge through conntrack and the
+ * IP rules. `nodes` lists the other nodes' addresses on the network.
+ */
 export function planTracking(
   { name, nodeMac }: Bridge,
   nodes: readonly IpAddress[],

@@ -1,6 +1,7 @@
 import { sys } from "../kernel/index.ts";
 
-// Offsets of struct msghdr, struct iovec and the memory that they point to, for 64-bit Linux (include/linux/socket.h).
+// Layout of struct msghdr, struct iovec and the buffers they point to, on 64-bit Linux
+// (include/linux/socket.h).
 const nameLengthAt = 8;
 const controlLengthAt = 40;
 const iovecAt = 56;
@@ -13,20 +14,20 @@ const payloadAt = 184;
 const maxPayload = 65_536;
 const cmsgHeaderBytes = 16;
 
-/** A control message about the destination of a datagram. Offsets and sizes are in bytes. */
+/** Layout of a PKTINFO control message, which carries a datagram's destination. Units are bytes. */
 interface PacketInfo {
-  /** The place of the message among the control messages. */
+  /** Offset of the message in the control buffer. */
   readonly at: number;
   readonly level: number;
   readonly type: number;
   readonly bytes: number;
-  /** The interface's index, and the address to answer from, within the message's data. */
+  /** Offsets of the interface index and the reply source address within the message data. */
   readonly indexAt: number;
   readonly addressAt: number;
   readonly addressBytes: 4 | 16;
 }
 
-/** struct in_pktinfo: interface index, local address to answer from, destination address of the header. */
+/** struct in_pktinfo: interface index, local address to reply from, header destination address. */
 const pktinfo4: PacketInfo = {
   at: 0,
   level: sys.IPPROTO_IP,
@@ -47,27 +48,24 @@ const pktinfo6: PacketInfo = {
   addressBytes: 16,
 };
 /**
- * For an IPv4 datagram, a socket of both families reports both messages. The second one is preferred: after a
- * broadcast, only it has an address of the host.
+ * A dual-stack socket reports both messages for an IPv4 datagram. Prefer the second (IP_PKTINFO), because for
+ * a broadcast it is the only one that contains a local address.
  */
 const packetInfos: readonly PacketInfo[] = [{ ...pktinfo4, at: 40 }, pktinfo6, pktinfo4];
 
 /** The sender and the destination address of a datagram. */
 export interface Origin {
-  /** Unique for each sender and destination address. */
+  /** Unique per pair of sender and destination address. */
   readonly key: string;
   /** The sender as a struct sockaddr. */
   readonly name: Buffer;
-  /**
-   * A control message that makes an answer leave from the address to which the datagram was sent. Undefined if the
-   * kernel did not report that address.
-   */
+  /** Control message that makes replies come from the original destination address, if it is known. */
   readonly control: Buffer | undefined;
 }
 
-/** Memory for one datagram with its peer and its local address, for recvmsg(2) and sendmsg(2). */
+/** A reusable recvmsg(2)/sendmsg(2) buffer for one datagram and its remote and local addresses. */
 export class Datagram {
-  /** Memory for the payload. The methods return or expect the length of the used part. */
+  /** The payload buffer. The length in use is passed to and returned from the methods. */
   readonly payload: Buffer;
   readonly #memory: Buffer;
   readonly #name: Buffer;
@@ -86,7 +84,7 @@ export class Datagram {
     bytes.writeBigUInt64LE(address + BigInt(payloadAt), iovecAt); // iov_base
   }
 
-  /** Receives one datagram. Returns its length, or undefined if none is waiting. Throws KernelError. */
+  /** Receives one datagram. Returns its length, or undefined if none is queued. Throws KernelError. */
   receive(fd: number): number | undefined {
     this.#setLengths(nameBytes, controlBytes, maxPayload);
     return sys.recvmsgNow(fd, this.#memory);
@@ -94,7 +92,7 @@ export class Datagram {
 
   /** Returns the {@link Origin.key} of the last received datagram. */
   originKey(): string {
-    // The port and the address; for IPv6 also the flow information and the scope id.
+    // The port and address, plus the flow info and scope ID for IPv6.
     const sender = this.#name.toString("latin1", 2, this.#isIpv6() ? nameBytes : 8);
     const info = this.#packetInfo();
     if (info === undefined) return sender;
@@ -109,10 +107,7 @@ export class Datagram {
     return { key, name, control: info && this.#answerControl(info) };
   }
 
-  /**
-   * Sends the first `length` bytes of the payload to `origin`. Returns false if the socket's buffer is full. Throws
-   * KernelError.
-   */
+  /** Sends `length` payload bytes to the origin. Returns false if it would block. Throws KernelError. */
   answer(fd: number, { name, control }: Origin, length: number): boolean {
     name.copy(this.#name);
     control?.copy(this.#control);
@@ -120,7 +115,7 @@ export class Datagram {
     return sys.sendmsgNow(fd, this.#memory) !== undefined;
   }
 
-  /** Writes only the lower halves of the 64-bit lengths. The upper halves stay 0. */
+  /** Writes only the low 32 bits of each length. The high bits are always zero. */
   #setLengths(name: number, control: number, payload: number): void {
     this.#memory.writeUInt32LE(name, nameLengthAt);
     this.#memory.writeUInt32LE(control, controlLengthAt);
@@ -131,7 +126,7 @@ export class Datagram {
     return this.#name.readUInt16LE(0) === sys.AF_INET6;
   }
 
-  /** Finds the kernel's message about the destination of the last received datagram. */
+  /** Finds the PKTINFO control message of the last received datagram. */
   #packetInfo(): PacketInfo | undefined {
     const length = this.#memory.readUInt32LE(controlLengthAt);
     return packetInfos.find(
@@ -149,9 +144,10 @@ export class Datagram {
     const address = data.subarray(addressAt, addressAt + addressBytes);
     const isMulticast = addressBytes === 16 && address[0] === 0xff;
     const isLinkLocal = addressBytes === 16 && address[0] === 0xfe && ((address[1] ?? 0) & 0xc0) === 0x80;
-    // Nobody can send from a multicast address. With an empty one, the kernel chooses an address of the interface.
+    // A multicast address cannot be a source. Zero it so that the kernel picks one of the interface's
+    // addresses.
     if (isMulticast) address.fill(0);
-    // With index 0, the routes determine the interface.
+    // Index 0 lets the routing table choose the interface.
     else if (!isLinkLocal) data.writeUInt32LE(0, indexAt);
     return control;
   }

@@ -1,16 +1,16 @@
 import { sys } from "../kernel/index.ts";
 
-/** Default limit for the descriptors of a process (fs.nr_open). Higher descriptors are not recorded. */
+/** The default per-process file descriptor limit (fs.nr_open). Higher descriptors are not tracked. */
 const highest = 1 << 20;
 
-/** Allocates the shared memory of a ledger without descriptors. */
+/** Allocates the shared memory for an empty ledger. */
 export function newLedgerMemory(): SharedArrayBuffer {
   return new SharedArrayBuffer(highest / 8);
 }
 
 /**
- * Records which descriptors a worker thread owns, in memory shared with its parent. Descriptors belong to the process,
- * so they stay open when the thread crashes. The parent then closes them.
+ * Tracks a worker thread's file descriptors in memory shared with its parent. Descriptors belong to the
+ * process and stay open if the thread crashes, so the parent uses the ledger to close them.
  */
 export class DescriptorLedger {
   readonly #bits: Int32Array;
@@ -28,8 +28,8 @@ export class DescriptorLedger {
 
   /** Closes a recorded descriptor. Throws KernelError. */
   close(fd: number): void {
-    // Clear the bit first. A crash between the two steps then leaks a descriptor. In the other order, the parent might
-    // close a descriptor that another thread has opened with the same number.
+    // Clear the bit first, so that a crash in between only leaks the descriptor. In the reverse order, the
+    // parent might close a descriptor number that another thread has already reused.
     if (fd < highest) Atomics.and(this.#bits, fd >> 5, ~(1 << (fd & 31)));
     sys.close(fd);
   }

@@ -1,7 +1,7 @@
 import { maxPort } from "./port-binding.ts";
 import type { PortRange } from "./port-records.ts";
 
-/** The host ports that weft may choose if a user names none. */
+/** The host ports available for allocation when the user does not specify one. */
 export interface EphemeralSettings {
   readonly range: PortRange;
   /** Ports in the range that must not be chosen. */
@@ -9,14 +9,15 @@ export interface EphemeralSettings {
 }
 
 /**
- * The range if the kernel's setting cannot be read: the dynamic ports (RFC 6335 §6) without 49152. Docker uses the same
+ * Used if the sysctl is unreadable: the dynamic port range (RFC 6335 §6) minus 49152. This matches Docker
  * (moby: daemon/libnetwork/portallocator/portallocator_unix.go, defaultPortRangeStart).
  */
 export const fallbackRange: PortRange = { first: 49_153, last: maxPort };
 
 /**
- * Reads the host's settings: the range `net/ipv4/ip_local_port_range`, which also applies to IPv6, without the ports in
- * `net/ipv4/ip_local_reserved_ports`. `sysctl` returns the text of a setting, or undefined if it does not exist.
+ * Reads `net/ipv4/ip_local_port_range`, which also applies to IPv6, and the exclusions in
+ * `net/ipv4/ip_local_reserved_ports`. The `sysctl` callback returns a key's value, or undefined if it does
+ * not exist.
  */
 export function ephemeralSettings(sysctl: (key: string) => string | undefined): EphemeralSettings {
   return {
@@ -45,8 +46,8 @@ function rangeOf(first: string | undefined, last: string | undefined): PortRange
 }
 
 /**
- * Yields every unreserved port of the range once. It starts after `previous` and continues at the start of the range,
- * so that a released port is not reused at once. If `previous` is not in the range, it starts at the beginning.
+ * Yields each unreserved port once, starting after `previous` and wrapping around so that a released port is
+ * not reused immediately. Starts at the beginning if `previous` is out of range.
  */
 export function* portsAfter(previous: number, { range, reserved }: EphemeralSettings): Generator<number> {
   const { first, last } = range;

@@ -7,44 +7,37 @@ import type { PortBinding, PortRange, PortSpec } from "./port-records.ts";
 import type { PortSockets } from "./port-sockets.ts";
 import { formatRange } from "./port-spec.ts";
 
-/** A request to publish a port of a sandbox. */
+/** A request to publish a container port. */
 export interface PortRequest {
   readonly spec: PortSpec;
-  /**
-   * The host's addresses to publish the port on. They replace the address in `spec`. All of them get the same host
-   * port.
-   */
+  /** Host addresses to publish on, overriding the address in `spec`. All share the same host port. */
   readonly hostAddresses: readonly IpAddress[];
 }
 
-/** The id of the sandbox that owns a port. */
+/** The ID of the sandbox that owns a port. */
 export type PortOwner = string;
 
-/** A binding that could not be reserved again, with the reason. */
+/** A binding that could not be restored, and the reason. */
 export interface TakenPort {
   readonly binding: PortBinding;
   readonly reason: WeftError;
 }
 
-/** The dependencies of {@link HostPorts}. */
 export interface HostPortsInit {
   readonly sockets: PortSockets;
   /** Called at most once per allocation, and only if an ephemeral port is needed. */
   readonly settings: () => EphemeralSettings;
-  /** The ephemeral ports that were allocated last. The search continues after them. */
+  /** The most recently allocated ephemeral port per protocol. Allocation resumes after it. */
   readonly last?: ReadonlyMap<PortProtocol, number>;
-  /** Called before ports are reserved, so that the proxies can start in the meantime. */
+  /** Called before ports are reserved, so that the proxy service can start up in parallel. */
   readonly onReserve?: () => void;
 }
 
-/** The socket that reserves a port. One socket may reserve the same port on all addresses of both families. */
+/** The socket that reserves a port. One dual-stack socket may cover both 0.0.0.0 and ::. */
 export interface PortSocket {
-  /**
-   * Listening for TCP, bound for UDP. Undefined if no socket is needed to reserve the port. The socket stays open until
-   * the port is released.
-   */
+  /** A listening TCP or bound UDP socket, open until the port is released. Undefined if none is needed. */
   readonly fd: number | undefined;
-  /** The first port that the socket reserves, in the form of {@link formatHostPort}. */
+  /** The socket's first reserved port, formatted by {@link formatHostPort}. */
   readonly name: string;
 }
 
@@ -54,12 +47,12 @@ interface Reservation {
   readonly socket: SharedSocket;
 }
 
-/** The sandbox that reserves ports. */
+/** The sandbox on whose behalf ports are being reserved. */
 interface Claimant {
   readonly owner: PortOwner;
   /** Whether a port is set aside for another sandbox. */
   readonly isSetAside: (hostPort: HostPort) => boolean;
-  /** Whether the host may still lack the ports' address, as during its boot. */
+  /** Allows binding to an address that the host does not have yet, such as during boot. */
   readonly early: boolean;
 }
 
@@ -70,8 +63,9 @@ interface SharedSocket extends PortSocket {
 }
 
 /**
- * Allocates the host ports that weft publishes. A bound socket reserves each port: it proves that the port is free, and
- * keeps other programs from taking it. HostPorts opens and closes these sockets, even if a proxy reads from them.
+ * Allocates host ports for publishing. Each port is reserved by binding a socket, which both proves that it
+ * is free and stops other processes from taking it. HostPorts owns these sockets, even while a proxy is using
+ * them.
  */
 export class HostPorts {
   readonly #sockets: PortSockets;
@@ -109,9 +103,9 @@ export class HostPorts {
   }
 
   /**
-   * Reserves a host port for each request on each of its addresses. Reserves all or none. Returns the bindings in the
-   * order of the requests. Ports for which `isSetAside` returns true count as taken: they are set aside for other
-   * sandboxes. Throws PORT_IN_USE, PORTS_EXHAUSTED, HOST_ADDRESS_MISSING or KernelError.
+   * Atomically reserves a host port for each request on all of its addresses, and returns the bindings in
+   * request order. `isSetAside` identifies ports held for other sandboxes, which count as in use. Throws
+   * PORT_IN_USE, PORTS_EXHAUSTED, HOST_ADDRESS_MISSING or KernelError.
    */
   allocate(
     owner: PortOwner,
@@ -139,11 +133,11 @@ export class HostPorts {
   }
 
   /**
-   * Runs `work`, which reserves about `count` ports for several owners. The thread enters the host's network namespace
-   * only once for all of them. Throws KernelError.
+   * Runs `work`, which reserves about `count` ports for multiple owners, entering the host network namespace
+   * only once. Throws KernelError.
    */
   batch<T>(count: number, work: () => T): T {
-    this.#onReserve(); // before the batch: a thread started inside it would begin in the host's namespace
+    this.#onReserve(); // first, or a thread started in the batch would inherit the host namespace
     this.#isInBatch = true;
     try {
       return this.#sockets.batch(count, work);
@@ -153,10 +147,10 @@ export class HostPorts {
   }
 
   /**
-   * Reserves exactly these bindings, after a restart. Bindings that `owner` already has are kept. If the host lacks an
-   * address, its ports open when it appears. Returns the bindings that cannot be reserved, with the reason: another
-   * program or sandbox has the port, or the host has no IPv6. Throws KernelError if no port can be reserved at all. Then
-   * no new binding is reserved.
+   * Restores specific bindings after a restart, keeping any that `owner` already holds. Ports on a missing
+   * address become reachable once the address appears. Returns the bindings that failed because the port is
+   * in use or the host has no IPv6. On any other failure, rolls back the new reservations and throws
+   * KernelError.
    */
   reserve(owner: PortOwner, bindings: readonly PortBinding[]): readonly TakenPort[] {
     const claimant = { owner, isSetAside: noneSetAside, early: true };
@@ -191,8 +185,8 @@ export class HostPorts {
   }
 
   /**
-   * Releases ports of `owner`. Ignores bindings that `owner` does not have. If a released port shared a socket with
-   * another port, the other port gets a new socket, see {@link socketOf}. Errors are thrown after all ports were tried.
+   * Releases `owner`'s ports, ignoring bindings it does not hold. If a released port shared a socket, the
+   * remaining port gets a new one (see {@link socketOf}). Tries every port before throwing any errors.
    */
   release(owner: PortOwner, bindings: readonly PortBinding[]): void {
     const errors: unknown[] = [];
@@ -216,10 +210,7 @@ export class HostPorts {
     throwAll("releasing host ports", errors);
   }
 
-  /**
-   * Releases bindings that {@link allocate} returned. Unlike {@link release}, it keeps ports that `owner` has reserved
-   * again since.
-   */
+  /** Undoes {@link allocate}. Unlike {@link release}, skips ports that have since been reserved again. */
   releaseAllocated(owner: PortOwner, bindings: readonly PortBinding[]): void {
     this.release(
       owner,
@@ -228,8 +219,8 @@ export class HostPorts {
   }
 
   /**
-   * Returns the socket that reserves a port of `owner`. It is valid until this port, or the port that shares the
-   * socket, is released. Throws INTERNAL if the port is not reserved.
+   * Returns the socket that reserves one of `owner`'s ports. It is valid until any port sharing the socket is
+   * released. Throws INTERNAL if the port is not reserved.
    */
   socketOf(owner: PortOwner, binding: PortBinding): PortSocket {
     const reservation = this.#book.get(binding);
@@ -276,10 +267,7 @@ export class HostPorts {
     return bindings;
   }
 
-  /**
-   * Reserves the first free port of `ports`. Tries all of them, because other programs may use many ports of a busy
-   * host.
-   */
+  /** Reserves the first free port in `ports`. Attempts are not capped, as a busy host may use many. */
   #allocateFirst(
     claimant: Claimant,
     request: PortRequest,
@@ -315,8 +303,9 @@ export class HostPorts {
   }
 
   /**
-   * Reserves `one`. If `next` is the same port of the other family, one socket reserves both, which saves time and a
-   * descriptor. Returns the number of reserved bindings, or the reason why `one` cannot be reserved.
+   * Reserves `one`. If `next` is the same port in the other address family, a dual-stack socket reserves
+   * both, saving time and a descriptor. Returns the number of bindings reserved, or the reason for the
+   * failure.
    */
   #takeNext(claimant: Claimant, one: PortBinding, next: PortBinding | undefined): 1 | 2 | Refusal {
     if (next !== undefined && this.#takeBoth(claimant, one, next)) return 2;
@@ -331,7 +320,7 @@ export class HostPorts {
     return undefined;
   }
 
-  /** Returns false if the bindings are not the same port of both families, or one socket cannot reserve both. */
+  /** Reserves a matching pair of IPv4 and IPv6 bindings with one socket. Returns false if it cannot. */
   #takeBoth({ owner, isSetAside }: Claimant, four: PortBinding, six: PortBinding): boolean {
     const { protocol, hostPort } = four;
     if (protocol === "sctp" || protocol !== six.protocol || hostPort !== six.hostPort) return false;
@@ -354,16 +343,13 @@ export class HostPorts {
     }
   }
 
-  /**
-   * Replaces a shared socket after one of its ports was released. The remaining ports get sockets of their own, and
-   * other programs can take the released port.
-   */
+  /** Rebinds the remaining ports of a shared socket individually, which frees the released port. */
   #splitSocket(shared: number, remaining: readonly Reservation[]): void {
     for (const { binding } of remaining) this.#book.delete(binding);
     this.#sockets.close(shared);
     for (const { binding, owner } of remaining) {
       const refusal = this.#take({ owner, isSetAside: noneSetAside, early: true }, binding);
-      if (refusal !== undefined) throw refusalError(refusal); // another program took the port in between
+      if (refusal !== undefined) throw refusalError(refusal); // another process took the port in between
     }
   }
 }

@@ -1,4 +1,5 @@
-// Published ports: their syntax, the reservation of host ports, and proxies where NAT does not work.
+// Published ports: spec parsing, host port reservation, and a userland proxy for cases that NAT cannot
+// handle.
 // Start with proxy-service.ts.
 // May import: kernel, store, core.
 

@@ -4,24 +4,18 @@ import { inNetns, isKernelError, openNetns, socketAddress, sys } from "../kernel
 import { formatHostPort, type HostPort } from "./port-binding.ts";
 import type { BothFamilies, OpenedPort, PortSockets } from "./port-sockets.ts";
 
-/** Length of the queue of connections that wait to be accepted. net.core.somaxconn may limit it further. */
+/** The listen(2) backlog. The kernel caps it at net.core.somaxconn. */
 const backlog = 4096;
 
 const unspecified6 = "::" as IpAddress; // a valid literal
 
-/**
- * From this many ports on, the descriptor table is enlarged in advance. Linux starts with 64 entries, and each
- * enlargement delays the process.
- */
+/** Batch size at which to pre-grow the fd table. It starts at 64 entries, and each resize stalls. */
 const manyPorts = 64;
 
-/**
- * Reserves host ports with sockets in the network namespace at a path. The sockets are bound, and TCP sockets also
- * listen.
- */
+/** Reserves host ports by binding sockets in a network namespace. TCP sockets also listen. */
 export class LinuxPortSockets implements PortSockets {
   readonly #netnsPath: string;
-  /** The value of IPV6_V6ONLY on new sockets, which net.ipv6.bindv6only determines. Read once per batch. */
+  /** The default IPV6_V6ONLY value for new sockets (net.ipv6.bindv6only). Read once per batch. */
   #usuallyOnlyIpv6: boolean | undefined;
   #isThere = false;
 
@@ -29,16 +23,13 @@ export class LinuxPortSockets implements PortSockets {
     this.#netnsPath = netnsPath;
   }
 
-  /**
-   * Enters the network namespace for the duration of `work`. Nested batches do not enter it again. Throws KernelError
-   * if the namespace does not exist.
-   */
+  /** Runs `work` in the network namespace. Reentrant. Throws KernelError if the namespace is missing. */
   batch<T>(count: number, work: () => T): T {
     if (this.#isThere) return work();
     const netns = openNetns(this.#netnsPath);
     this.#usuallyOnlyIpv6 = undefined;
     try {
-      // `netns` is the lowest free descriptor, and the sockets get the numbers after it.
+      // `netns` took the lowest free descriptor number, so the sockets will be numbered after it.
       if (count >= manyPorts) sys.growDescriptorTable(netns + count);
       return inNetns(netns, () => {
         this.#isThere = true;
@@ -55,7 +46,7 @@ export class LinuxPortSockets implements PortSockets {
     try {
       fd = openSocket(hostPort);
     } catch (error) {
-      // If the kernel has no SCTP, no other program can take an SCTP port either.
+      // Without kernel SCTP support, no other process can take the port either.
       if (hostPort.protocol === "sctp" && isKernelError(error, "EPROTONOSUPPORT", "ESOCKTNOSUPPORT"))
         return { kind: "open", fd: undefined };
       if (isKernelError(error, "EAFNOSUPPORT")) return { kind: "no-address" };
@@ -83,7 +74,7 @@ export class LinuxPortSockets implements PortSockets {
     try {
       fd = openSocket(all);
       this.#serveIpv4Too(fd, true);
-      // An IPv4 socket has this option from the start, but an IPv6 socket does not.
+      // This option is on by default for IPv4 sockets, but not for IPv6 sockets.
       if (protocol === "udp") sys.setsockopt(fd, sys.IPPROTO_IP, sys.IP_MULTICAST_ALL, 1);
       reserve(fd, all);
       return fd;
@@ -98,26 +89,26 @@ export class LinuxPortSockets implements PortSockets {
     sys.close(fd);
   }
 
-  /** Sets whether an IPv6 socket also reserves the port for IPv4. Skips the system call if the default is right. */
+  /** Sets whether an IPv6 socket is dual-stack. Skips the system call if the default already matches. */
   #serveIpv4Too(fd: number, too: boolean): void {
     this.#usuallyOnlyIpv6 ??= sys.getsockoptNumber(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY) !== 0;
     if (this.#usuallyOnlyIpv6 === too) sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY, too ? 0 : 1);
   }
 }
 
-/** Set if another machine has the address (include/uapi/linux/if_addr.h). The host then never uses it. */
+/** Duplicate address detection failed, so the address is unusable (include/uapi/linux/if_addr.h). */
 const IFA_F_DADFAILED = 0x08;
 
 /**
- * Whether the host has an IPv6 address that it does not use yet, because it still checks whether another machine has it
- * (RFC 4862 §5.4). The check waits for a carrier.
+ * Whether an IPv6 address is assigned but still undergoing duplicate address detection (RFC 4862 §5.4), which
+ * cannot finish until the link has a carrier.
  */
 function isTentative(address: IpAddress): boolean {
   if (isIpv4(address)) return false;
   const digits = Buffer.from(addressToBytes(address)).toString("hex");
   const lines = readFileSync("/proc/thread-self/net/if_inet6", "utf8").split("\n");
   return lines.some((line) => {
-    // Columns: address, link, prefix length, scope, flags, link's name. All numbers are hexadecimal.
+    // Columns: address, interface index, prefix length, scope, flags, interface name. Numbers are in hex.
     const [found, , , , flags = ""] = line.split(/ +/);
     return found === digits && (Number.parseInt(flags, 16) & IFA_F_DADFAILED) === 0;
   });
@@ -131,10 +122,10 @@ function openSocket({ protocol, hostAddress }: HostPort): number {
 
 function reserve(fd: number, hostPort: HostPort): void {
   const { protocol, hostAddress } = hostPort;
-  // Without SO_REUSEADDR, connections in TIME_WAIT would block the port for a minute. Despite the option, no other
-  // program can bind the port while this socket listens.
+  // Without SO_REUSEADDR, connections in TIME_WAIT would block the port for a minute. Other processes still
+  // cannot bind the port while this socket is listening.
   if (protocol === "tcp") sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_REUSEADDR, 1);
-  // The proxy must know from which address to answer each datagram, from the first one on.
+  // Enable this before binding, so that the proxy knows the reply address for even the first datagram.
   if (protocol === "udp") sys.setsockopt(fd, sys.IPPROTO_IP, sys.IP_PKTINFO, 1);
   if (protocol === "udp" && !isIpv4(hostAddress))
     sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_RECVPKTINFO, 1);
@@ -142,10 +133,10 @@ function reserve(fd: number, hostPort: HostPort): void {
   if (protocol === "tcp") sys.listen(fd, backlog);
 }
 
-/** The last encoded address. Hundreds of consecutive ports are usually on the same address. */
+/** Caches the last encoded address, since long runs of ports usually share one address. */
 let last: { readonly hostAddress: IpAddress; readonly bytes: Buffer } | undefined;
 
-/** Returns the struct sockaddr of a port. The next call overwrites it. */
+/** Encodes a host port as a struct sockaddr. The next call overwrites the buffer. */
 function bytesOf({ hostAddress, hostPort }: HostPort): Buffer {
   if (last?.hostAddress !== hostAddress) last = { hostAddress, bytes: socketAddress(hostAddress, 0) };
   last.bytes.writeUInt16BE(hostPort, 2); // the same offset in sockaddr_in and sockaddr_in6

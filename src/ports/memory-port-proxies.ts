@@ -1,13 +1,13 @@
 import { Events, WeftError } from "../core/index.ts";
 import { newProxyCounters, type PortProxies, type PortProxy, type ProxyStats } from "./port-proxies.ts";
 
-/** Implements {@link PortProxies} for tests. It records what should be served, but serves nothing. */
+/** A fake {@link PortProxies} for tests. It records the proxies but forwards no traffic. */
 export class MemoryPortProxies implements PortProxies {
   readonly failures = new Events<WeftError>();
   readonly #served = new Map<string, PortProxy>();
   #over: WeftError | undefined;
 
-  /** The proxies that are served now, by id. */
+  /** The active proxies, keyed by ID. */
   get served(): ReadonlyMap<string, PortProxy> {
     return this.#served;
   }

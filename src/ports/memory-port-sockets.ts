@@ -5,10 +5,7 @@ import type { BothFamilies, OpenedPort, PortSockets } from "./port-sockets.ts";
 
 const addressesOfBoth = ["0.0.0.0" as IpAddress, "::" as IpAddress]; // valid literals
 
-/**
- * Simulates the ports of a host in memory, for tests. The test determines which ports other programs use, and which
- * addresses the host lacks.
- */
+/** In-memory host ports for tests. Can simulate port conflicts and missing host addresses. */
 export class MemoryPortSockets implements PortSockets {
   readonly #others = new PortBook<undefined>();
   readonly #own = new PortBook<number>();
@@ -17,34 +14,34 @@ export class MemoryPortSockets implements PortSockets {
   // Higher than any real descriptor, so that real system calls on these numbers fail.
   #nextFd = 1 << 24;
 
-  /** All open ports as text, sorted. */
+  /** All open ports, formatted and sorted. */
   get opened(): readonly string[] {
     return [...this.#open.values()].flat().map(formatHostPort).sort();
   }
 
-  /** Simulates that another program takes a port. Throws RangeError if the port is in use. */
+  /** Simulates another process binding a port. Throws RangeError if the port is in use. */
   occupy(hostPort: HostPort): void {
     if (this.#own.conflicts(hostPort) || this.#others.conflicts(hostPort))
       throw new RangeError(`${formatHostPort(hostPort)} is taken`);
     this.#others.add(hostPort, undefined);
   }
 
-  /** Simulates that another program releases a port. */
+  /** Simulates another process releasing a port. */
   vacate(hostPort: HostPort): void {
     this.#others.delete(hostPort);
   }
 
-  /** Simulates that the host does not have an address. */
+  /** Simulates removing an address from the host. */
   removeAddress(address: IpAddress): void {
     this.#missing.add(address);
   }
 
-  /** Simulates that the host gets an address back. */
+  /** Simulates restoring a removed address. */
   addAddress(address: IpAddress): void {
     this.#missing.delete(address);
   }
 
-  /** Simulates the end of the process, which closes all its sockets. */
+  /** Simulates a process exit, which closes all sockets. */
   closeAll(): void {
     for (const fd of [...this.#open.keys()]) this.close(fd);
   }

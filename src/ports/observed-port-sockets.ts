@@ -14,20 +14,17 @@ const socketFiles: readonly (readonly [PortProtocol, file: string])[] = [
   ["udp", "udp6"],
 ];
 
-/** TCP_LISTEN (include/net/tcp_states.h) as the files show it. */
+/** TCP_LISTEN (include/net/tcp_states.h) as it appears in /proc/net/tcp. */
 const listening = "0A";
 
 /**
- * Simulates {@link LinuxPortSockets} for dry runs: it reserves ports only in memory, but knows which ports other
- * programs use now. It does not see TCP sockets that are bound but do not listen, nor SCTP sockets.
+ * A dry-run version of {@link LinuxPortSockets}. It reserves ports only in memory, but detects ports in use
+ * by other processes. It misses SCTP sockets and TCP sockets that are bound but not listening.
  */
 export class ObservedPortSockets extends MemoryPortSockets {
   readonly #host: LinuxPortSockets;
 
-  /**
-   * `own` are the ports that the controller has reserved itself. Throws KernelError if the network namespace does not
-   * exist.
-   */
+  /** `own` lists the controller's existing ports. Throws KernelError if the namespace does not exist. */
   constructor(netnsPath: string, own: readonly HostPort[]) {
     super();
     this.#host = new LinuxPortSockets(netnsPath);
@@ -48,7 +45,7 @@ export class ObservedPortSockets extends MemoryPortSockets {
       : { kind: "no-address" };
   }
 
-  /** Asks the kernel by a socket on any free port, which is closed at once. */
+  /** Checks whether the host has an address by briefly binding an ephemeral port on it. */
   #hasAddress(hostAddress: IpAddress): boolean {
     return this.#host.batch(1, () => {
       const opened = this.#host.open({ protocol: "udp", hostAddress, hostPort: 0 });
@@ -75,23 +72,20 @@ function openPorts(): readonly HostPort[] {
   );
 }
 
-/** Parses an address of /proc/net: hexadecimal words of 32 bits in the machine's byte order. */
+/** Parses a /proc/net address, which consists of 32-bit hex words in host byte order. */
 function addressOf(hex: string): IpAddress | undefined {
   if (hex.length !== 8 && hex.length !== 32) return undefined;
   const bytes = Buffer.from(hex, "hex");
   return addressFromBytes(bytes.swap32()); // weft runs only on little-endian machines
 }
 
-/**
- * Returns the lines of a file in the /proc/net of this thread's network namespace. Returns none if the kernel has no
- * such file.
- */
+/** Reads the lines of a /proc/net file in this thread's network namespace. Empty if it is missing. */
 function linesOf(file: string): readonly string[] {
   try {
     return readFileSync(`/proc/thread-self/net/${file}`, "utf8")
       .split("\n")
       .filter((line) => line !== "");
   } catch {
-    return []; // the kernel lacks the protocol, such as SCTP or IPv6
+    return []; // no kernel support for the protocol, e.g. IPv6
   }
 }

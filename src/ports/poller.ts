@@ -4,14 +4,14 @@ import { sys } from "../kernel/index.ts";
 export type OnReady = (events: number) => void;
 
 interface Watch {
-  /** Distinguishes this watch from an earlier one for a descriptor with the same number. */
+  /** Distinguishes this watch from an earlier one that used the same descriptor number. */
   readonly serial: number;
   readonly onReady: OnReady;
 }
 
 const eventsAtOnce = 256;
 
-/** Waits for descriptors with epoll(7), level-triggered. {@link wait} blocks the thread. */
+/** A level-triggered epoll(7) wrapper. {@link wait} blocks the thread. */
 export class Poller {
   readonly fd = sys.epollCreate();
   readonly #watched = new Map<number, Watch>();
@@ -19,7 +19,7 @@ export class Poller {
   readonly #event = Buffer.alloc(sys.epollEventBytes);
   #serial = 0;
 
-  /** Calls `onReady` whenever `fd` is ready for one of `events`, and always for errors. Throws KernelError. */
+  /** Calls `onReady` whenever `fd` is ready for any of `events` or has an error. Throws KernelError. */
   add(fd: number, events: number, onReady: OnReady): void {
     this.#serial = (this.#serial + 1) >>> 0;
     this.#control(sys.EPOLL_CTL_ADD, fd, events, this.#serial);
@@ -38,23 +38,23 @@ export class Poller {
   }
 
   /**
-   * Like {@link remove}, but without a system call. Only for a descriptor that is closed immediately afterwards and has
-   * no duplicates, because the kernel removes it then.
+   * Like {@link remove}, but skips the system call. Use only for a descriptor that has no duplicates and is
+   * about to be closed, which removes it from the epoll set.
    */
   forget(fd: number): void {
     this.#watched.delete(fd);
   }
 
   /**
-   * Waits for events for at most `timeoutMs` (-1: no limit) and calls the callbacks of the ready descriptors. Returns
-   * the number of events. Throws KernelError.
+   * Waits up to `timeoutMs` (-1 for no limit) and runs the callbacks of the ready descriptors. Returns the
+   * number of events. Throws KernelError.
    */
   wait(timeoutMs: number): number {
     const count = sys.epollWait(this.fd, this.#events, timeoutMs);
     for (let i = 0; i < count; i++) {
       const at = i * sys.epollEventBytes;
       const watch = this.#watched.get(this.#events.readUInt32LE(at + sys.epollDataOffset));
-      // An earlier callback may have closed this descriptor, and a new one may have its number.
+      // An earlier callback may have closed this descriptor, and its number may have been reused.
       if (watch?.serial !== this.#events.readUInt32LE(at + sys.epollDataOffset + 4)) continue;
       watch.onReady(this.#events.readUInt32LE(at));
     }

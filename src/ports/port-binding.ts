@@ -14,13 +14,13 @@ export function formatSocketAddress(address: IpAddress, port: number): string {
   return isIpv6(address) ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** A published port with the address of the sandbox. */
+/** A port binding together with the container address that it forwards to. */
 export interface PublishedPort extends PortBinding {
-  /** The sandbox's address. If its family is not that of `hostAddress`, only a proxy can serve the port. */
+  /** The container's address. If its family differs from `hostAddress`, the port needs the proxy. */
   readonly target: IpAddress;
 }
 
-/** Identifies a reservation. Two sockets cannot have the same host port. */
+/** Uniquely identifies a port reservation. */
 export type HostPort = Pick<PortBinding, "protocol" | "hostAddress" | "hostPort">;
 
 /** Formats a host port as `0.0.0.0:80/tcp`. */
@@ -28,15 +28,16 @@ export function formatHostPort({ protocol, hostAddress, hostPort }: HostPort): s
   return `${formatSocketAddress(hostAddress, hostPort)}/${protocol}`;
 }
 
-/** The reason why a host port cannot be reserved. */
+/** Why a host port could not be reserved. */
 export interface Refusal {
   readonly hostPort: HostPort;
   readonly why: "published" | "taken" | "no-address";
 }
 
 /**
- * Returns PORT_IN_USE or HOST_ADDRESS_MISSING. The messages begin like Docker's, because users search for those texts
- * (moby: daemon/libnetwork/portallocator/portallocator.go, alreadyAllocatedErr; osallocator_linux.go, bindTCPOrUDP).
+ * Builds a PORT_IN_USE or HOST_ADDRESS_MISSING error. The messages start with Docker's wording because users
+ * search for it (moby: daemon/libnetwork/portallocator/portallocator.go, alreadyAllocatedErr;
+ * osallocator_linux.go, bindTCPOrUDP).
  */
 export function refusalError({ hostPort, why }: Refusal): WeftError {
   const details = { ...hostPort };

@@ -2,18 +2,17 @@ import { familyOf, type IpAddress } from "../core/index.ts";
 import { type HostPort, isUnspecified, maxPort } from "./port-binding.ts";
 import type { PortProtocol } from "./port-protocol.ts";
 
-/** A reserved host port with the caller's value. */
 interface Entry<T> {
   readonly hostAddress: IpAddress;
   readonly value: T;
 }
 
 /**
- * Records the reserved host ports. Conflicts follow the kernel's rule: an address conflicts with itself and with the
- * unspecified address of its family, 0.0.0.0 or ::. IPv4 and IPv6 do not conflict.
+ * A table of reserved host ports. Conflicts follow the kernel's rule: an address conflicts with itself and
+ * with its family's wildcard address (0.0.0.0 or ::). IPv4 and IPv6 never conflict.
  */
 export class PortBook<T> {
-  /** By protocol, family and port. A list rarely has more than one address. */
+  /** Keyed by protocol, family and port. Most lists contain a single address. */
   readonly #entries = new Map<Place, Entry<T>[]>();
   #size = 0;
 
@@ -28,13 +27,13 @@ export class PortBook<T> {
     return entries?.some((one) => overlap(one.hostAddress, wanted.hostAddress)) === true;
   }
 
-  /** Returns the value of exactly this host port. */
+  /** Returns the value stored for an exact address and port match. */
   get(hostPort: HostPort): T | undefined {
     return this.#entries.get(placeOf(hostPort))?.find((one) => one.hostAddress === hostPort.hostAddress)
       ?.value;
   }
 
-  /** Records a host port. The caller has checked that it conflicts with no other. */
+  /** Adds a host port. The caller must check for conflicts first. */
   add(hostPort: HostPort, value: T): void {
     const place = placeOf(hostPort);
     const entry = { hostAddress: hostPort.hostAddress, value };
@@ -55,23 +54,21 @@ export class PortBook<T> {
     this.#size--;
   }
 
-  /** Returns the values of all host ports. */
   *values(): Generator<T> {
     for (const entries of this.#entries.values()) for (const { value } of entries) yield value;
   }
 }
 
-/** Whether two host ports conflict. */
 export function hostPortsConflict(a: HostPort, b: HostPort): boolean {
   return placeOf(a) === placeOf(b) && overlap(a.hostAddress, b.hostAddress);
 }
 
-/** Both addresses are of the same family. */
+/** Assumes that both addresses are in the same family. */
 function overlap(a: IpAddress, b: IpAddress): boolean {
   return a === b || isUnspecified(a) || isUnspecified(b);
 }
 
-/** The protocol, family and port as one number. Maps find numbers faster than strings. */
+/** Protocol, family and port packed into a number, which is a faster Map key than a string. */
 type Place = number;
 
 const protocolPlaces: Readonly<Record<PortProtocol, number>> = { tcp: 0, udp: 1, sctp: 2 };

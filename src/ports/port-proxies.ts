@@ -1,49 +1,46 @@
 import type { Events, IpAddress, WeftError } from "../core/index.ts";
 
-/** A reserved port that a proxy serves in user space. */
+/** A reserved port served by the userland proxy. */
 export interface PortProxy {
-  /** Identifies the proxy in calls to {@link PortProxies}. The caller chooses it. */
+  /** A caller-chosen ID that identifies the proxy in {@link PortProxies} calls. */
   readonly id: string;
   readonly protocol: "tcp" | "udp";
   /**
-   * The socket that reserves the port. It must listen for TCP, and be bound for UDP, with IP_PKTINFO set, and for IPv6
-   * also IPV6_RECVPKTINFO. The caller keeps the descriptor, and must not close it before {@link PortProxies.stop} has
-   * resolved.
+   * The socket that reserves the port: a listening TCP socket, or a bound UDP socket with IP_PKTINFO (plus
+   * IPV6_RECVPKTINFO for IPv6). The caller retains ownership and must not close it until
+   * {@link PortProxies.stop} resolves.
    */
   readonly fd: number;
-  /** The sandbox's address. The proxy connects to it from the host's network namespace. */
+  /** The container's address. The proxy connects to it from the host network namespace. */
   readonly target: IpAddress;
   readonly targetPort: number;
-  /** The target for IPv4 clients, if an IPv6 socket also accepts them and their target is a different one. */
+  /** Overrides the target for IPv4 clients of a dual-stack socket. */
   readonly ipv4Target?: { readonly address: IpAddress; readonly port: number };
   /** Leaves established TCP connections open when the proxy stops, until either peer closes them. */
   readonly keepsConnections?: true;
 }
 
-/** The current state of the proxies, and their counters. */
+/** Proxy gauges and counters. */
 export interface ProxyStats {
-  /** Ports that are served now. */
+  /** Number of ports currently served. */
   readonly ports: number;
-  /** TCP connections that are open now. */
   readonly openConnections: number;
-  /** UDP sessions that are open now. */
+  /** Number of open UDP sessions. */
   readonly openSessions: number;
   readonly counters: Readonly<ProxyCounters>;
 }
 
-/** Counts what the proxies have done since they were started. All counters only grow. */
+/** Cumulative counters since the proxy service started. */
 export interface ProxyCounters {
   /** Accepted TCP connections. */
   connections: number;
-  /**
-   * TCP connections whose target refused, did not answer in time, or could not be asked because no descriptor was left.
-   */
+  /** TCP connections to a target that were refused, timed out, or failed for lack of file descriptors. */
   connectionFailures: number;
-  /** How often a port stopped accepting because of a limit on connections or a lack of descriptors or memory. */
+  /** Times a port paused accepting because of a connection limit or descriptor or memory exhaustion. */
   heldBack: number;
-  /** Started UDP sessions. */
+  /** UDP sessions created. */
   sessions: number;
-  /** UDP sessions that could not start, or whose target refused. */
+  /** UDP sessions that failed to start or were refused by the target. */
   sessionFailures: number;
   /** UDP sessions closed early to make room for newer ones. */
   sessionsEvicted: number;
@@ -55,7 +52,6 @@ export interface ProxyCounters {
   bytesOut: number;
 }
 
-/** Returns counters that are all zero. */
 export function newProxyCounters(): ProxyCounters {
   return {
     connections: 0,
@@ -71,24 +67,21 @@ export function newProxyCounters(): ProxyCounters {
 }
 
 /**
- * Serves reserved ports in user space where NAT does not work: for clients of [::1], for IPv6 clients of a sandbox that
- * only has IPv4, and for all clients while the firewall rules are missing, for example after `nft flush ruleset`.
- * Implemented by {@link ProxyService}, and for tests by MemoryPortProxies.
+ * Proxies reserved ports in user space where NAT does not work: connections to [::1], IPv6 clients of an
+ * IPv4-only container, and all traffic while the firewall rules are missing (e.g. after `nft flush ruleset`).
+ * Implemented by {@link ProxyService}, and by `MemoryPortProxies` in tests.
  */
 export interface PortProxies {
-  /**
-   * Emits the reason when the proxies have stopped unexpectedly. No port is served then. The ports are still reserved,
-   * so new proxies can serve them.
-   */
+  /** Emits an error if the proxies crash. The ports stay reserved, so a new instance can take over. */
   readonly failures: Events<WeftError>;
   /**
-   * Starts all of these proxies, or none. Resolves when all of them serve. Rejects with OBJECT_CONFLICT if an id is
-   * already in use, and with KERNEL if a descriptor is not a suitable socket.
+   * Starts the proxies atomically and resolves once all are serving. Rejects with OBJECT_CONFLICT if an ID is
+   * already in use, or KERNEL if a descriptor is not a suitable socket.
    */
   serve(proxies: readonly PortProxy[]): Promise<void>;
   /**
-   * Stops these proxies and closes their connections. Ignores unknown ids. After the promise has resolved, closing the
-   * socket frees the port.
+   * Stops the given proxies and closes their connections, ignoring unknown IDs. Once this resolves, the
+   * caller can close the sockets to free the ports.
    */
   stop(ids: readonly string[]): Promise<void>;
   stats(): Promise<ProxyStats>;

@@ -1,35 +1,35 @@
-// The parts of records that describe ports. They have a file of their own, because the proxies' thread and the command line must
-// not load zod. So other files of this folder import only the types.
+// Schemas for ports in stored records. They are kept separate because the proxy thread and the CLI must not
+// load zod, so other files in this directory import only the types.
 import { z } from "zod";
 import { AddressText, recordOf } from "../store/index.ts";
 import { portProtocols } from "./port-protocol.ts";
 
-/** A range of port numbers, including both ends. */
+/** An inclusive range of port numbers. */
 const PortRange = recordOf({
   first: z.number(),
   last: z.number(),
 });
 export type PortRange = z.infer<typeof PortRange>;
 
-/** A request to publish one port of a sandbox. */
+/** A request to publish one container port. */
 export const PortSpec = recordOf({
   protocol: z.enum(portProtocols),
-  /** The port in the sandbox. */
+  /** The container port. */
   port: z.number(),
-  /** The host's address. If absent, the options of the network determine the addresses. */
+  /** The host address to bind. The default comes from the network's options. */
   hostAddress: AddressText.optional(),
-  /** The host's port, or a range from which the first free port is used. If absent, an ephemeral port is used. */
+  /** The host port, or a range to pick the first free port from. Defaults to an ephemeral port. */
   hostPorts: PortRange.optional(),
 });
 export type PortSpec = z.infer<typeof PortSpec>;
 
-/** A published port: an address and port of the host, and the port of the sandbox that they lead to. */
+/** A published port: maps a host address and port to a container port. */
 export const PortBinding = recordOf({
   protocol: z.enum(portProtocols),
-  /** An address of the host. 0.0.0.0 and :: stand for all addresses of their family. */
+  /** The host address. 0.0.0.0 and :: mean all addresses in that family. */
   hostAddress: AddressText,
   hostPort: z.number(),
-  /** The port in the sandbox. */
+  /** The container port. */
   port: z.number(),
 });
 export type PortBinding = z.infer<typeof PortBinding>;

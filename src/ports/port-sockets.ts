@@ -2,11 +2,11 @@ import type { HostPort } from "./port-binding.ts";
 
 /** The result of an attempt to reserve a host port. */
 export type OpenedPort =
-  /** `fd` is undefined if the kernel does not support the protocol. Then no other program can take the port either. */
+  /** `fd` is undefined if the kernel does not support the protocol, so there is nothing to reserve. */
   | { readonly kind: "open"; readonly fd: number | undefined }
-  /** Another program uses the port. */
+  /** Another process is using the port. */
   | { readonly kind: "taken" }
-  /** The host lacks this address, or does not support its family. */
+  /** The host does not have this address or does not support its family. */
   | { readonly kind: "no-address" };
 
 /** The same port on 0.0.0.0 and ::. */
@@ -15,22 +15,19 @@ export interface BothFamilies {
   readonly hostPort: number;
 }
 
-/**
- * Reserves host ports, so that other programs cannot use them. Implemented by {@link LinuxPortSockets}, and for tests
- * by MemoryPortSockets.
- */
+/** Reserves host ports so that other processes cannot use them. See {@link LinuxPortSockets}. */
 export interface PortSockets {
-  /** Runs `work`, which opens about `count` ports. Does the preparations that all of them share only once. */
+  /** Runs `work`, which opens about `count` ports, performing the shared setup only once. */
   batch<T>(count: number, work: () => T): T;
   /**
-   * Reserves one port. With `early`, the host may still lack the address: the port opens when the address appears. Only
-   * allowed inside {@link batch}. Throws KernelError for errors that would also affect other ports.
+   * Reserves one port. Must be called inside {@link batch}. With `early`, the address need not exist yet, and
+   * the port becomes reachable once it does. Throws KernelError for failures not specific to this port.
    */
   open(hostPort: HostPort, options?: { readonly early: boolean }): OpenedPort;
   /**
-   * Reserves a port on all addresses of both families with one socket. Only allowed inside {@link batch}. Returns
-   * undefined if this is impossible; {@link open} for each family then tells the reason. Throws KernelError for errors
-   * that would also affect other ports.
+   * Reserves a port on 0.0.0.0 and :: with one dual-stack socket. Must be called inside {@link batch}.
+   * Returns undefined on failure; call {@link open} per family to find out why. Throws KernelError for
+   * failures not specific to this port.
    */
   openBoth(port: BothFamilies): number | undefined;
   /** Releases a port. */

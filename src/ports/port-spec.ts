@@ -4,18 +4,19 @@ import type { PortProtocol } from "./port-protocol.ts";
 import { portProtocols } from "./port-protocol.ts";
 import type { PortRange, PortSpec } from "./port-records.ts";
 
-/** A port that the sandbox's image exposes. Docker's option `-P` publishes such ports. */
+/** A port exposed by the container's image. `-P` publishes all exposed ports. */
 export interface ExposedPort {
   readonly protocol: PortProtocol;
   readonly port: number;
 }
 
 /**
- * Parses Docker's syntax `[hostIP:][hostPort[-end]:]port[-end][/protocol]` (docker/go-connections: nat/nat.go,
- * ParsePortSpec). Returns one result for each port of the sandbox.
+ * Parses Docker's `[hostIP:][hostPort[-end]:]port[-end][/protocol]` syntax (docker/go-connections:
+ * nat/nat.go, ParsePortSpec). Returns one spec per container port.
  *
- * `8000-8010:80` uses the first free port of the range. `8000-8001:90-91` maps the ports one to one. Without a host
- * port, or with port 0, an ephemeral port is used. IPv6 addresses must be in brackets. Throws INVALID_PORT.
+ * `8000-8010:80` uses the first free port in the range, while `8000-8001:90-91` maps ports one to one. A
+ * missing or zero host port selects an ephemeral port. IPv6 addresses must be in brackets. Throws
+ * INVALID_PORT.
  */
 export function parsePortSpec(text: string): readonly PortSpec[] {
   const { body, protocol } = splitProtocol(text);
@@ -44,16 +45,13 @@ export function parsePortSpecs(texts: readonly string[]): readonly PortSpec[] {
   return [...specs.values()];
 }
 
-/**
- * Parses `port[-end][/protocol]`, the syntax of EXPOSE in a Dockerfile. Returns one result per port. Throws
- * INVALID_PORT.
- */
+/** Expands Dockerfile EXPOSE syntax (`port[-end][/protocol]`) into single ports. Throws INVALID_PORT. */
 export function parseExposed(text: string): readonly ExposedPort[] {
   const { protocol, first, last } = parseExposedRange(text);
   return Array.from({ length: last - first + 1 }, (_, i) => ({ protocol, port: first + i }));
 }
 
-/** Like {@link parseExposed}, but keeps a range as a range. */
+/** Like {@link parseExposed}, but does not expand ranges. */
 export function parseExposedRange(text: string): PortRange & { readonly protocol: PortProtocol } {
   const { body, protocol } = splitProtocol(text);
   return { protocol, ...parseRange(body, "containerPort") };
@@ -104,7 +102,7 @@ interface Parts {
   readonly ports: string;
 }
 
-/** Splits a spec at its colons. Absent parts are "". The address has no brackets. */
+/** Splits a spec on colons and strips brackets from the address. Missing parts are empty strings. */
 function splitParts(body: string, text: string): Parts {
   if (body.startsWith("[")) {
     const end = body.indexOf("]:");
@@ -173,7 +171,7 @@ function requireSameLength(inside: PortRange, outside: PortRange | undefined, po
   );
 }
 
-/** A single port of the sandbox may use any port of the host's range. Several ports are mapped one to one. */
+/** A single container port may use any port in the host range. A port range is mapped one to one. */
 function hostPortsOf(port: number, inside: PortRange, outside: PortRange): PortRange {
   if (inside.first === inside.last) return outside;
   const hostPort = outside.first + port - inside.first;

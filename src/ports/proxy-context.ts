@@ -2,36 +2,32 @@ import type { DescriptorLedger } from "./descriptor-ledger.ts";
 import type { Poller } from "./poller.ts";
 import type { ProxyCounters } from "./port-proxies.ts";
 
-/** Limits and timeouts of the proxies. All times are in ms. */
+/** Proxy limits and timeouts. */
 export interface ProxyLimits {
-  /** TCP connections of all ports. When the limit is reached, new clients wait in the kernel's queue. */
+  /** Limit on TCP connections across all ports. Beyond it, new clients wait in the listen backlog. */
   readonly maxConnections: number;
-  /** TCP connections of one port, so that a single port cannot use up `maxConnections`. */
+  /** Limit on TCP connections per port, so that one port cannot exhaust `maxConnections`. */
   readonly maxConnectionsPerPort: number;
-  /** How long a target may take to accept a connection. */
+  /** Timeout for connecting to a target. */
   readonly connectTimeoutMs: number;
-  /**
-   * UDP sessions of all ports. When the limit is reached, a new session replaces the one that has been idle the
-   * longest.
-   */
+  /** Limit on UDP sessions across all ports. Beyond it, the least recently used session is evicted. */
   readonly maxSessions: number;
   readonly maxSessionsPerPort: number;
-  /** Idle time after which a UDP session ends if the target has never answered. */
+  /** Idle timeout for a UDP session whose target has never replied. */
   readonly unansweredSessionIdleMs: number;
-  /** Idle time after which a UDP session ends if the target has answered. */
+  /** Idle timeout for a UDP session whose target has replied. */
   readonly answeredSessionIdleMs: number;
 }
 
 /**
- * The defaults of nf_conntrack_udp_timeout and nf_conntrack_udp_timeout_stream (Linux:
- * Documentation/networking/nf_conntrack-sysctl.rst). A UDP session through a proxy thus lasts as long as one through
- * NAT.
+ * Matches the defaults of nf_conntrack_udp_timeout and nf_conntrack_udp_timeout_stream (Linux:
+ * Documentation/networking/nf_conntrack-sysctl.rst), so proxied UDP sessions last as long as NATed ones.
  */
 const sessionTimeouts = { unansweredSessionIdleMs: 30_000, answeredSessionIdleMs: 120_000 };
 
-/** Returns limits for a process that may open `maxDescriptors` files. The proxies use at most half of them. */
+/** Derives limits from the open file limit, so that the proxies use at most half of the descriptors. */
 export function proxyLimits(maxDescriptors: number): ProxyLimits {
-  // A connection needs two sockets, a session needs one.
+  // A TCP connection needs two sockets and a UDP session needs one.
   const maxConnections = Math.max(1, Math.min(8192, Math.floor(maxDescriptors / 8)));
   const maxSessions = Math.max(1, Math.min(16_384, Math.floor(maxDescriptors / 4)));
   return {
@@ -44,17 +40,15 @@ export function proxyLimits(maxDescriptors: number): ProxyLimits {
   };
 }
 
-/** The dependencies that all proxies of an engine share. */
+/** Dependencies shared by all proxies in an engine. */
 export interface ProxyContext {
   readonly poller: Poller;
   readonly descriptors: DescriptorLedger;
   readonly limits: ProxyLimits;
   readonly counters: ProxyCounters;
-  /** Returns the time in ms from a monotonic clock. */
+  /** Returns monotonic time in milliseconds. */
   readonly now: () => number;
 }
 
-/**
- * Errors of socket(2) and accept(2) for a lack of descriptors or memory. They pass when other descriptors are closed.
- */
+/** Transient socket(2) and accept(2) errors caused by running out of descriptors or memory. */
 export const shortages = ["EMFILE", "ENFILE", "ENOBUFS", "ENOMEM"] as const;

@@ -8,21 +8,19 @@ import type { ProxyContext, ProxyLimits } from "./proxy-context.ts";
 import { TcpProxy, type TcpProxyShared } from "./tcp-proxy.ts";
 import { endIdleSessions, UdpProxy, type UdpProxyShared } from "./udp-proxy.ts";
 
-/** Interval in ms between checks for timeouts, while there is anything that may time out. */
+/** Interval between timeout checks, which run only while something can time out. */
 const sweepMs = 1000;
 
-/** The dependencies of a {@link ProxyEngine}. */
 export interface ProxyEngineInit {
   readonly descriptors: DescriptorLedger;
   readonly limits: ProxyLimits;
-  /** Returns the time in ms from a monotonic clock. */
+  /** Returns monotonic time in milliseconds. */
   readonly now: () => number;
 }
 
 /**
- * Runs all proxies of a host on one thread. It waits for all sockets with epoll(7) and copies data with system calls,
- * without Node's event loop. All work happens in {@link step}. Connections to targets start in the network namespace of
- * the thread.
+ * Runs all of a host's proxies on one thread, using epoll(7) and raw system calls instead of Node's event
+ * loop. All work happens in {@link step}. Connections to targets originate in the thread's network namespace.
  */
 export class ProxyEngine {
   readonly #context: ProxyContext;
@@ -45,7 +43,7 @@ export class ProxyEngine {
     this.#context.poller.add(fd, sys.EPOLLIN, onWake);
   }
 
-  /** Starts all of these proxies, or none. Throws OBJECT_CONFLICT or KERNEL. */
+  /** Starts the proxies, rolling back if any of them fails. Throws OBJECT_CONFLICT or KERNEL. */
   serve(proxies: readonly PortProxy[]): void {
     const begun: string[] = [];
     try {
@@ -67,7 +65,7 @@ export class ProxyEngine {
     }
   }
 
-  /** Stops these proxies and closes their connections and sessions. Ignores unknown ids. */
+  /** Stops the given proxies and closes their connections and sessions. Ignores unknown IDs. */
   stop(ids: readonly string[]): void {
     for (const id of ids) {
       this.#proxies.get(id)?.close();
@@ -75,7 +73,7 @@ export class ProxyEngine {
     }
   }
 
-  /** Waits for events for at most `timeoutMs` (-1: no limit) and handles them. Returns the number of events. */
+  /** Waits up to `timeoutMs` (-1 for no limit) for events, handles them, and returns the event count. */
   step(timeoutMs: number): number {
     const ready = this.#context.poller.wait(this.#waitMs(timeoutMs));
     if (this.#isWaiting() && this.#context.now() >= this.#nextSweep) this.#sweep();
@@ -116,7 +114,8 @@ export class ProxyEngine {
       else if (connection.deadline <= now) connection.fail();
       else break;
     }
-    // A lack of descriptors or memory may have passed although none of the proxied connections has ended.
+    // Retry paused ports, since descriptors or memory may have been freed even if no proxied connection has
+    // closed.
     for (const proxy of [...this.#tcp.heldBack]) proxy.resume();
     endIdleSessions(this.#udp);
   }

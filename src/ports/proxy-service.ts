@@ -6,29 +6,30 @@ import type { PortProxies, PortProxy, ProxyStats } from "./port-proxies.ts";
 import { type ProxyLimits, proxyLimits } from "./proxy-context.ts";
 import type { ProxyRequest, ProxyWorkerStart } from "./proxy-messages.ts";
 
-/** Options, mainly for tests. */
+/** Overrides, mainly for tests. */
 export interface ProxyServiceInit {
-  /** By default, {@link proxyLimits} for the process's limit on open files. */
+  /** Defaults to {@link proxyLimits} for the process's open file limit. */
   readonly limits?: ProxyLimits;
-  /** The program of the worker thread, in place of proxy-worker. */
+  /** An alternative entry point for the worker thread. */
   readonly worker?: URL;
 }
 
-// The compiled file is next to the worker's program. tsc does not rewrite this URL.
+// tsc does not rewrite this URL, so it refers to the compiled .js file.
 const workerProgram = new URL("./proxy-worker.js", import.meta.url);
 
-/** The number 1, which is added to the counter of an eventfd(2). */
+/** The value 1 as a uint64, for incrementing an eventfd(2). */
 const one64 = Buffer.from(BigUint64Array.of(1n).buffer);
 
 /**
- * Runs the proxies of a host in a worker thread, so that work in the calling thread does not delay them.
+ * Runs a host's proxies in a worker thread so that a busy main thread cannot delay them.
  *
- * The caller keeps its own descriptors: the worker no longer uses them when {@link stop} or {@link close} has resolved.
- * Duplicates would be simpler, but cost a second descriptor per published port. The worker records the descriptors that
- * it opens itself in shared memory, and the service closes them after a crash.
+ * The caller retains ownership of the descriptors it passes in, and may close them once {@link stop} or
+ * {@link close} resolves. Duplicating them would be simpler but would cost an extra descriptor per published
+ * port. Descriptors that the worker opens are tracked in shared memory so that they can be closed after a
+ * crash.
  *
- * The worker thread keeps the process alive only while a promise of the service is pending. After the worker has
- * crashed or the service was closed, every method rejects with the reason.
+ * The worker keeps the process alive only while a call is pending. Once it has crashed or been closed, every
+ * method rejects with the reason.
  */
 export class ProxyService implements PortProxies {
   readonly failures = new Events<WeftError>();
@@ -36,7 +37,7 @@ export class ProxyService implements PortProxies {
 
   private constructor(program: URL, start: ProxyWorkerStart) {
     const wake = () => void writeSync(start.wakeFd, one64);
-    // process.exit() waits for all threads, but cannot interrupt a thread that waits in epoll_wait(2).
+    // process.exit() waits for all threads but cannot interrupt one that is blocked in epoll_wait(2).
     const endThread = () => {
       Atomics.store(start.ending, 0, 1);
       wake();
@@ -56,8 +57,8 @@ export class ProxyService implements PortProxies {
   }
 
   /**
-   * Starts the worker. The proxies connect to targets from the network namespace at `hostNetnsPath`. Rejects with
-   * INTERNAL if the worker cannot start or cannot enter the namespace.
+   * Starts the worker. The proxies connect to targets from the network namespace at `hostNetnsPath`. Rejects
+   * with INTERNAL if the worker cannot start or cannot enter the namespace.
    */
   static async start(hostNetnsPath: string, init: ProxyServiceInit = {}): Promise<ProxyService> {
     const start: ProxyWorkerStart = {

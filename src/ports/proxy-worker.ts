@@ -1,6 +1,6 @@
 /**
- * The program of the proxy worker thread. It enters the host's network namespace and stays there. It waits for sockets
- * and messages in a ProxyEngine, and does not return to Node's event loop until it ends.
+ * Entry point of the proxy worker thread. It moves permanently into the host network namespace and runs a
+ * `ProxyEngine` loop for both sockets and messages, never yielding to Node's event loop until it exits.
  */
 import { readSync } from "node:fs";
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";

@@ -1,18 +1,18 @@
 import { Events, KeyedLock, WeftError } from "../core/index.ts";
 import { newProxyCounters, type PortProxies, type PortProxy, type ProxyStats } from "./port-proxies.ts";
 
-/** A request that was sent to a service, with its pending answer. */
+/** An in-flight request and the service that it was sent to. */
 interface SentRequest {
   readonly service: PortProxies;
   readonly answer: Promise<void>;
 }
 
 /**
- * Runs a proxy service on demand. It starts the service when the first port must be served, because most hosts publish
- * none. After a crash it starts a new service for the same ports, which are still reserved.
+ * Supervises a proxy service. The service starts lazily, since most hosts publish no ports, and is restarted
+ * with the same reserved ports after a crash.
  */
 export class RestartingProxies implements PortProxies {
-  /** Emits the reason of each crash, and the error if the new service cannot start. */
+  /** Emits an error on each crash and each failed restart. */
   readonly failures = new Events<WeftError>();
   readonly #start: () => Promise<PortProxies>;
   readonly #served = new Map<string, PortProxy>();
@@ -25,7 +25,7 @@ export class RestartingProxies implements PortProxies {
     this.#start = start;
   }
 
-  /** If the service crashes before it answers, the request is repeated once with the next service. */
+  /** If the service crashes before responding, retries once with its replacement. */
   async serve(proxies: readonly PortProxy[]): Promise<void> {
     const { service, answer } = await this.#send(proxies);
     try {
@@ -37,8 +37,8 @@ export class RestartingProxies implements PortProxies {
   }
 
   /**
-   * Sends a request to the service. Resolves before the service has answered, so that the lock is free for further
-   * requests. The service handles them in order.
+   * Sends a request without awaiting the response, which frees the lock for other requests. The service
+   * handles them in order.
    */
   #send(proxies: readonly PortProxy[]): Promise<SentRequest> {
     return this.#exclusively(async () => {
@@ -54,14 +54,14 @@ export class RestartingProxies implements PortProxies {
   }
 
   /**
-   * Starts a service if none runs, without waiting for it. Call it as soon as a port is about to be published, because
-   * the start takes longer than all other steps. {@link serve} reports errors of the start.
+   * Starts the service in the background if it is not running. Call this as early as possible, because
+   * startup is the slowest step in publishing a port. Startup errors surface in {@link serve}.
    */
   prestart(): void {
     if (this.#service !== undefined || this.#prestarting || this.#closed) return;
     this.#prestarting = true;
     this.#exclusively(() => this.#startedService())
-      .catch(() => {}) // serve() starts again, and reports the error
+      .catch(() => {}) // serve() retries and reports the error
       .finally(() => {
         this.#prestarting = false;
       });
@@ -75,7 +75,7 @@ export class RestartingProxies implements PortProxies {
         await service?.stop(ids);
       } catch (error) {
         if (this.#service === service) throw error;
-        // The service has crashed meanwhile and serves nothing any more.
+        // The service crashed in the meantime, so the proxies have already stopped.
       }
     });
   }
@@ -94,17 +94,14 @@ export class RestartingProxies implements PortProxies {
     });
   }
 
-  /**
-   * Restores the former proxy with this id after the service refused a new one, unless the entry has changed again
-   * since.
-   */
+  /** Rolls back the entry for a proxy that the service rejected, unless it has changed again since. */
   #restoreEntry(refused: PortProxy, former: PortProxy | undefined): void {
     if (this.#served.get(refused.id) !== refused) return;
     if (former === undefined) this.#served.delete(refused.id);
     else this.#served.set(refused.id, former);
   }
 
-  /** Returns the service. If none runs, starts one that serves all ports. */
+  /** Returns the running service, or starts a new one and restores all ports on it. */
   async #startedService(): Promise<PortProxies> {
     if (this.#service !== undefined) return this.#service;
     const service = await this.#start();
@@ -114,7 +111,7 @@ export class RestartingProxies implements PortProxies {
       await service.serve([...this.#served.values()]);
       return service;
     } catch (error) {
-      this.#service = undefined; // the next service tries all ports again
+      this.#service = undefined; // the next service retries all ports
       await service.close().catch(() => {}); // the error from `serve` is the one to report
       throw error;
     }

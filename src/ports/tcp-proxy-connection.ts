@@ -2,14 +2,11 @@ import { isKernelError, sys } from "../kernel/index.ts";
 import type { ProxyContext } from "./proxy-context.ts";
 import { prepareTcp, resetWhenClosed, TcpSocket } from "./tcp-socket.ts";
 
-/** Bytes copied at once, and number of such copies before other sockets get their turn. */
+/** Bytes per copy, and the number of copies before yielding to other sockets. */
 const chunkBytes = 65_536;
 const chunksInTurn = 4;
 
-/**
- * Shared memory for the bytes between two system calls. Bytes that cannot be sent yet stay in the sender's queue in the
- * kernel.
- */
+/** Scratch buffer shared by all connections. Unsent bytes stay in the source socket's receive queue. */
 const chunk = Buffer.alloc(chunkBytes);
 
 /** One direction of a connection. */
@@ -17,21 +14,21 @@ interface Direction {
   readonly from: TcpSocket;
   readonly to: TcpSocket;
   readonly count: "bytesIn" | "bytesOut";
-  /** Whether `from` has ended its side, and this was passed on to `to`. */
+  /** Whether `from` reached EOF and the half-close was propagated to `to`. */
   ended: boolean;
-  /** Whether `to` cannot take more data now. */
+  /** Whether the send buffer of `to` is full. */
   blocked: boolean;
 }
 
 /**
- * Connects one TCP client to the target and copies data both ways, as fast as the slower side accepts it. Each
- * direction ends on its own. A reset of one side resets the other.
+ * Proxies one TCP client to the target, with backpressure and half-close support. A reset on either side
+ * resets the other.
  *
- * No data is buffered here. Bytes are read with MSG_PEEK and sent, and only the sent bytes are removed from the
- * sender's queue.
+ * No data is buffered in user space. Bytes are read with MSG_PEEK and removed from the receive queue only
+ * after they have been sent.
  */
 export class TcpProxyConnection {
-  /** The target must have accepted by this time, on the clock of {@link ProxyContext.now}. */
+  /** The deadline for connecting to the target, in {@link ProxyContext.now} time. */
   readonly deadline: number;
   readonly #context: ProxyContext;
   readonly #client: TcpSocket;
@@ -43,8 +40,8 @@ export class TcpProxyConnection {
   #over = false;
 
   /**
-   * Connects to `targetAddress`, a struct sockaddr, for the accepted socket `clientFd`. The connection takes over
-   * `clientFd`, and closes it if this fails. Throws KernelError.
+   * Connects the accepted socket `clientFd` to `targetAddress`, a struct sockaddr. Takes ownership of
+   * `clientFd` and closes it on failure. Throws KernelError.
    */
   constructor(
     clientFd: number,
@@ -62,8 +59,8 @@ export class TcpProxyConnection {
     this.#in = { from: this.#client, to: this.#target, count: "bytesIn", ...fresh };
     this.#out = { from: this.#target, to: this.#client, count: "bytesOut", ...fresh };
     try {
-      // The target becomes writable when the attempt to connect succeeds or fails. Data from the client waits in the
-      // kernel until then.
+      // The target socket becomes writable when the connect succeeds or fails. Until then, client data stays
+      // queued in the kernel.
       this.#target.watch(sys.EPOLLOUT);
       this.#client.watch(0);
     } catch (error) {
@@ -72,7 +69,7 @@ export class TcpProxyConnection {
     }
   }
 
-  /** Whether the target has not accepted yet. */
+  /** Whether the connection to the target is still in progress. */
   get connecting(): boolean {
     return this.#connecting && !this.#over;
   }
@@ -103,7 +100,7 @@ export class TcpProxyConnection {
 
   #connected(socket: TcpSocket): void {
     if (socket === this.#client) {
-      this.abort(); // the client has gone
+      this.abort(); // client disconnected
       return;
     }
     if (sys.getsockoptNumber(socket.fd, sys.SOL_SOCKET, sys.SO_ERROR) !== 0) {
@@ -119,14 +116,15 @@ export class TcpProxyConnection {
     if (events & sys.EPOLLOUT) this.#copy(writes);
     if (this.#over) return;
     if (reads.ended || reads.blocked) {
-      // Nothing can be read from this socket now, and epoll would report the error or hang-up again at once.
+      // We cannot read from this socket right now, so epoll would keep reporting the error or hangup in a
+      // busy loop.
       if (events & sys.EPOLLERR) this.abort();
       else if (events & sys.EPOLLHUP) socket.park();
     } else if (events & ~sys.EPOLLOUT) this.#copy(reads);
     this.#updateEvents();
   }
 
-  /** Copies available data in one direction, up to the limit for one turn. Throws KernelError if one side fails. */
+  /** Copies up to `chunksInTurn` chunks in one direction. Throws KernelError if either side fails. */
   #copy(direction: Direction): void {
     direction.blocked = false;
     for (let chunks = 0; chunks < chunksInTurn && !direction.ended && !direction.blocked; chunks++) {
@@ -172,7 +170,7 @@ function writesTo(direction: Direction): number {
   return direction.blocked ? sys.EPOLLOUT : 0;
 }
 
-/** Starts to connect to the target. Resets the client if this fails. Throws KernelError. */
+/** Starts connecting to the target. On failure, resets the client and throws KernelError. */
 function openTarget(clientFd: number, address: Uint8Array, { descriptors, counters }: ProxyContext): number {
   let fd: number | undefined;
   try {

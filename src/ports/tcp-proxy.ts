@@ -5,24 +5,23 @@ import { type ProxyContext, shortages } from "./proxy-context.ts";
 import { TcpProxyConnection } from "./tcp-proxy-connection.ts";
 import { prepareTcp } from "./tcp-socket.ts";
 
-/** Connections accepted in a row before other sockets get their turn. */
+/** Maximum connections to accept before yielding to other sockets. */
 const acceptsInTurn = 64;
 
-/** The state that all TCP ports of an engine share. */
+/** State shared by all TCP ports in an engine. */
 export interface TcpProxyShared {
   readonly context: ProxyContext;
-  /** All connections. */
   readonly connections: Set<TcpProxyConnection>;
-  /** Connections whose target has not accepted yet, oldest first. Some may have been accepted since. */
+  /** Connections waiting for the target to accept, oldest first. Completed ones are removed lazily. */
   readonly connecting: Set<TcpProxyConnection>;
-  /** Ports that have stopped accepting because of a limit or a lack of descriptors or memory. */
+  /** Ports that stopped accepting because of a connection limit or descriptor or memory exhaustion. */
   readonly heldBack: Set<TcpProxy>;
 }
 
 /** The address of the last accepted client. */
 const peer = Buffer.alloc(sockaddrIn6Bytes);
 
-/** Proxies the connections to one listening socket. The caller keeps the socket. */
+/** Proxies connections from one listening socket. The caller retains ownership of the socket. */
 export class TcpProxy {
   readonly #fd: number;
   readonly #target: Uint8Array;
@@ -30,10 +29,10 @@ export class TcpProxy {
   readonly #keepsConnections: boolean;
   readonly #shared: TcpProxyShared;
   readonly #connections = new Set<TcpProxyConnection>();
-  /** Whether all new connections inherit their options from the listening socket, see `prepareTcp`. */
+  /** Whether all new connections inherit the `prepareTcp` options from the listening socket. */
   #prepared = false;
 
-  /** Throws KERNEL if the socket does not listen. Then nothing is served. */
+  /** Throws KERNEL if the socket is not listening. */
   constructor({ fd, target, targetPort, ipv4Target, keepsConnections }: PortProxy, shared: TcpProxyShared) {
     this.#fd = fd;
     this.#target = socketAddress(target, targetPort);
@@ -44,12 +43,12 @@ export class TcpProxy {
     shared.context.poller.add(fd, sys.EPOLLIN, () => this.#accept());
   }
 
-  /** Accepts connections again, if the port had stopped. */
+  /** Resumes accepting connections if the port was paused. */
   resume(): void {
     if (this.#shared.heldBack.delete(this)) this.#shared.context.poller.change(this.#fd, sys.EPOLLIN);
   }
 
-  /** Stops the proxy and closes its connections, unless it was asked to keep them. */
+  /** Stops the proxy and, unless `keepsConnections` is set, closes its connections. */
   close(): void {
     this.#shared.context.poller.remove(this.#fd);
     this.#shared.heldBack.delete(this);
@@ -58,7 +57,7 @@ export class TcpProxy {
   }
 
   #accept(): void {
-    // Done at the first connection, because most ports never get one through the proxy.
+    // Deferred until the first connection, because most ports never receive one through the proxy.
     if (!this.#prepared) prepareTcp(this.#fd);
     for (let accepted = 0; accepted < acceptsInTurn; accepted++) {
       if (!this.#hasRoom()) {
@@ -68,7 +67,7 @@ export class TcpProxy {
       try {
         const fd = this.#ipv4Target ? sys.acceptFromNow(this.#fd, peer) : sys.acceptNow(this.#fd);
         if (fd === undefined) {
-          this.#prepared = true; // no connection is left from before `prepareTcp`
+          this.#prepared = true; // the backlog from before `prepareTcp` is drained
           return;
         }
         this.#open(this.#shared.context.descriptors.own(fd));
@@ -77,8 +76,8 @@ export class TcpProxy {
           this.#holdBack();
           return;
         }
-        // accept(2) reported a network error of a client that has gone, or the connection to the target failed, which
-        // was counted.
+        // Safe to ignore: either the client disconnected before accept(2), or connecting to the target failed
+        // and has already been counted.
         if (!isKernelError(error)) throw error;
       }
     }
@@ -101,7 +100,7 @@ export class TcpProxy {
     this.#shared.connecting.delete(connection);
     this.resume();
     const [next] = this.#shared.heldBack;
-    next?.resume(); // it may have waited for the limit that all ports share
+    next?.resume(); // it may have been paused by the global limit
   }
 
   #hasRoom(): boolean {

@@ -1,12 +1,12 @@
 import { sys } from "../kernel/index.ts";
 import type { OnReady, Poller } from "./poller.ts";
 
-/** Idle time before TCP asks whether the peer is still there, in seconds. */
+/** Idle time before TCP starts sending keepalive probes. */
 const keepAliveSeconds = 60;
 
 /**
- * Turns off Nagle's algorithm, so that data is sent at once, and turns on keep-alive, so that a dead peer is noticed.
- * Accepted sockets inherit these options from the listening socket.
+ * Disables Nagle's algorithm to reduce latency and enables keepalive to detect dead peers. Accepted sockets
+ * inherit these options from the listening socket.
  */
 export function prepareTcp(fd: number): void {
   sys.setsockopt(fd, sys.IPPROTO_TCP, sys.TCP_NODELAY, 1);
@@ -17,12 +17,12 @@ export function prepareTcp(fd: number): void {
 /** struct linger: on, 0 seconds. */
 const resetOnClose = Buffer.from(Int32Array.of(1, 0).buffer);
 
-/** Makes close(2) reset the connection. The peer then knows that it has not received all data. */
+/** Makes close(2) send an RST, so the peer can tell that the stream was truncated. */
 export function resetWhenClosed(fd: number): void {
   sys.setsockoptBytes(fd, sys.SOL_SOCKET, sys.SO_LINGER, resetOnClose);
 }
 
-/** One socket of a proxied connection, with the events that the poller reports for it. */
+/** One socket of a proxied connection, and its registration with the poller. */
 export class TcpSocket {
   readonly fd: number;
   readonly #poller: Poller;
@@ -36,7 +36,7 @@ export class TcpSocket {
     this.#onReady = onReady;
   }
 
-  /** Sets the events to wait for. With 0, only errors are reported. A parked socket stays parked if `events` is 0. */
+  /** Sets the epoll events to wait for. 0 reports only errors, and leaves a parked socket parked. */
   waitFor(events: number): void {
     if (this.#parked) {
       if (events !== 0) this.watch(events);
@@ -44,17 +44,14 @@ export class TcpSocket {
     this.#waitsFor = events;
   }
 
-  /** Starts to wait for `events`. */
+  /** Registers the socket with the poller for `events`. */
   watch(events: number): void {
     this.#poller.add(this.fd, events, this.#onReady);
     this.#waitsFor = events;
     this.#parked = false;
   }
 
-  /**
-   * Stops waiting, even for errors. Otherwise epoll would report an error again and again while the socket cannot
-   * handle it.
-   */
+  /** Unregisters the socket, so that epoll does not spin on an error that cannot be handled yet. */
   park(): void {
     this.#poller.remove(this.fd);
     this.#parked = true;

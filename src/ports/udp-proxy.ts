@@ -4,46 +4,46 @@ import type { Datagram, Origin } from "./datagram.ts";
 import type { PortProxy } from "./port-proxies.ts";
 import type { ProxyContext } from "./proxy-context.ts";
 
-/** Datagrams forwarded in a row before other sockets get their turn. */
+/** Maximum datagrams to forward before yielding to other sockets. */
 const datagramsInTurn = 32;
 
-/** A used session moves to the end of the order at most this often, in ms. Its position may be outdated by as much. */
+/** Minimum interval between LRU updates for a session, so its position can be stale by this much. */
 const reorderMs = 1000;
 
-/** A client of a port, with a socket of its own to the target. */
+/** One client of a UDP port, with a dedicated socket to the target. */
 export interface UdpSession {
   readonly fd: number;
   readonly origin: Origin;
   readonly port: UdpProxy;
   /** Time of the last datagram in either direction. */
   lastSeen: number;
-  /** Time when the session last moved to the end of the order. */
+  /** When the session was last moved to the end of the LRU order. */
   orderedAt: number;
   /** Whether the target has sent a datagram. */
   answered: boolean;
 }
 
-/** The state that all UDP ports of an engine share. */
+/** State shared by all UDP ports in an engine. */
 export interface UdpProxyShared {
   readonly context: ProxyContext;
-  /** All sessions, least recently used first, see {@link UdpSession.orderedAt}. */
+  /** All sessions, least recently used first. See {@link UdpSession.orderedAt}. */
   readonly sessions: Set<UdpSession>;
   readonly datagram: Datagram;
 }
 
 /**
- * Proxies the datagrams to one bound socket. The caller keeps the socket. Each client has a session, so that answers
- * reach the right client. Answers are sent from the address to which the client sent its datagrams.
+ * Proxies datagrams from one bound socket, which the caller continues to own. Each client gets a session so
+ * that replies can be routed back to it. Replies come from the address that the client originally sent to.
  */
 export class UdpProxy {
   readonly #fd: number;
   readonly #target: Uint8Array;
   readonly #ipv4Target: Uint8Array | undefined;
   readonly #shared: UdpProxyShared;
-  /** By {@link Origin.key}, least recently used first. */
+  /** Keyed by {@link Origin.key}, least recently used first. */
   readonly #sessions = new Map<string, UdpSession>();
 
-  /** Throws KERNEL if the descriptor is not a UDP socket. Then nothing is served. */
+  /** Throws KERNEL if the descriptor is not a UDP socket. */
   constructor({ fd, target, targetPort, ipv4Target }: PortProxy, shared: UdpProxyShared) {
     this.#fd = fd;
     this.#target = socketAddress(target, targetPort);
@@ -59,7 +59,6 @@ export class UdpProxy {
     for (const session of [...this.#sessions.values()]) this.end(session);
   }
 
-  /** Closes a session of this proxy. */
   end(session: UdpSession): void {
     const { context, sessions } = this.#shared;
     if (!sessions.delete(session)) return;
@@ -126,15 +125,15 @@ export class UdpProxy {
     }
   }
 
-  /** Closes the session if the target refused or is unreachable. The next datagram of the client starts a new one. */
+  /** Closes the session if the target refused or is unreachable. The next datagram opens a new one. */
   #handleError(session: UdpSession, error: unknown): void {
     if (!isKernelError(error)) throw error;
-    if (isKernelError(error, "EMSGSIZE", "EPERM", "ENOBUFS")) return; // concerns only this datagram
+    if (isKernelError(error, "EMSGSIZE", "EPERM", "ENOBUFS")) return; // affects only this datagram
     this.#shared.context.counters.sessionFailures++;
     this.end(session);
   }
 
-  /** Starts a session. Returns undefined if the target is unreachable, which is counted. */
+  /** Starts a session. If the target is unreachable, counts a failure and returns undefined. */
   #startSession(origin: Origin): UdpSession | undefined {
     const { context, sessions } = this.#shared;
     this.#makeRoom();

@@ -4,36 +4,32 @@ import { containersOfPlanned, identityOfPlanned, type PlannedObject, providesOf 
 const nothing: ReadonlySet<Identity> = new Set();
 
 /**
- * The objects that exist, as far as the reconciler knows: the objects of the last reading, with every change since
- * then. A kernel object is dropped together with its containers. A held object stays until it is released.
+ * The reconciler's cache of existing objects: the last kernel read plus every change applied since. A kernel
+ * object is dropped along with its parent, whereas a held object stays until it is released.
  */
 export class Belief {
   readonly #objects = new Map<Identity, PlannedObject>();
-  /** Maps the identity of a veth pair's other end to the identity of the veth link. */
+  /** Maps the identity of a veth peer to that of the link it was created with. */
   readonly #providers = new Map<Identity, Identity>();
   readonly #children = new Map<Identity, Set<Identity>>();
 
-  /** Returns the object, with the value that it is believed to have. */
   get(identity: Identity): PlannedObject | undefined {
     return this.#objects.get(identity);
   }
 
-  /** Returns the identities of all objects that are believed to exist. */
   identities(): Iterable<Identity> {
     return this.#objects.keys();
   }
 
-  /**
-   * Returns the identity of the object that `identity` was created with. For most objects that is `identity` itself.
-   */
+  /** Returns the object whose creation produces `identity`. Usually that is `identity` itself. */
   providerOf(identity: Identity): Identity {
     return this.#providers.get(identity) ?? identity;
   }
 
-  /** Records that the object exists. It replaces an object with the same identity. */
+  /** Records that an object exists, replacing any object with the same identity. */
   add(object: PlannedObject): void {
     const identity = identityOfPlanned(object);
-    // The former value may have had other containers, such as a route on another link.
+    // The previous value may have had different parents, e.g. a route on another link.
     this.#removeOne(identity);
     this.#objects.set(identity, object);
     for (const provided of providesOf(object)) this.#providers.set(provided, identity);
@@ -44,7 +40,7 @@ export class Belief {
     }
   }
 
-  /** Records that the object is gone, and with it the kernel objects that it contained. */
+  /** Removes an object and the kernel objects that it contained. */
   remove(identity: Identity): void {
     const object = this.#objects.get(identity);
     if (object === undefined || object.kind === "held" || removesContents(object))
@@ -53,12 +49,12 @@ export class Belief {
     this.#removeOne(identity);
   }
 
-  /** Replaces the kernel objects that `isReplaced` selects, by default all, with `objects`. Held objects stay. */
+  /** Replaces the kernel objects matching `isReplaced` (default: all). Held objects are kept. */
   replaceKernelObjects(
     objects: Iterable<PlannedObject>,
     isReplaced: (object: PlannedObject) => boolean = () => true,
   ): void {
-    // Nearly all objects of a reading are known already, and a host can have 100,000.
+    // Update incrementally: a host can have 100,000 objects, and nearly all are already cached.
     const news = new Set(objects);
     for (const [identity, object] of this.#objects) {
       const isKnown = news.delete(object);
@@ -80,7 +76,7 @@ export class Belief {
     }
   }
 
-  /** Returns the identities of all objects in `identity`, directly or in an object that is in it. */
+  /** Returns the identities of all direct and indirect children of an object. */
   inside(identity: Identity): ReadonlySet<Identity> {
     if (!this.#objects.has(identity) && !this.#children.has(identity)) return nothing;
     const found = new Set<Identity>();

@@ -2,7 +2,7 @@ import { canonicalJson, deepEqual, WeftError } from "../core/index.ts";
 import type { Effect, Identity } from "../kernel/index.ts";
 import { identityOfPlanned, type OwnerId, type PlannedObject, type Wanted } from "./object.ts";
 
-/** The objects that some owners want from now on. Each list replaces everything that its owner wanted before. */
+/** New desired objects, per owner. Each list fully replaces that owner's previous list. */
 export type Changes = ReadonlyMap<OwnerId, readonly Wanted[]>;
 
 /** The effects that one owner attached to an object. */
@@ -15,13 +15,13 @@ const noEffects: OwnerEffects = { effects: [], effectsWhenGone: [] };
 const nobody: Owners = new Map();
 
 /**
- * The owners that a change adds to one object and removes from it. It refers to the owners before the change instead of
- * copying them, because thousands of networks can share one table.
+ * A pending change to one object's set of owners. It is stored as a delta rather than a copy, because
+ * thousands of networks can share one nftables table.
  */
 class Draft {
   readonly object: PlannedObject;
   readonly #base: Owners;
-  /** Former owners that the change removes. Created when needed, because most changes remove none. */
+  /** Owners that the change removes. Allocated lazily because most changes remove none. */
   #removed: Set<OwnerId> | undefined;
   readonly #added = new Map<OwnerId, OwnerEffects>();
 
@@ -35,17 +35,17 @@ class Draft {
     return this.#base.size - (this.#removed?.size ?? 0) + this.#added.size;
   }
 
-  /** Effects that run after the object was created or changed, without duplicates. */
+  /** Deduplicated effects to run after the object is created or changed. */
   get effects(): readonly Effect[] {
     return effectsOf(this, "effects");
   }
 
-  /** Effects that run after the object was removed, without duplicates. */
+  /** Deduplicated effects to run after the object is removed. */
   get effectsWhenGone(): readonly Effect[] {
     return effectsOf(this, "effectsWhenGone");
   }
 
-  /** Calls `visit` for each owner after the change. */
+  /** Calls `visit` for each owner that the object will have after the change. */
   forEachOwner(visit: (effects: OwnerEffects, owner: OwnerId) => void): void {
     for (const [owner, effects] of this.#base) if (!this.#removed?.has(owner)) visit(effects, owner);
     this.#added.forEach(visit);
@@ -71,7 +71,7 @@ class Draft {
     );
   }
 
-  /** Returns a draft for another value of the object, with the same former owners removed. */
+  /** Returns a draft for a new value of the object, carrying over the owner removals. */
   withObject(object: PlannedObject): Draft {
     const draft = new Draft(object, this.#base);
     for (const owner of this.#removed ?? []) draft.remove(owner);
@@ -92,7 +92,7 @@ class Draft {
   }
 }
 
-/** Returns the effects of one sort from all owners, without duplicates. */
+/** Collects and deduplicates one kind of effect across all owners. */
 function effectsOf(draft: Draft, sort: keyof OwnerEffects): readonly Effect[] {
   let all: readonly Effect[] = noEffects[sort];
   draft.forEachOwner(({ [sort]: effects }) => {
@@ -101,7 +101,7 @@ function effectsOf(draft: Draft, sort: keyof OwnerEffects): readonly Effect[] {
   return withoutDuplicates(all);
 }
 
-/** A wanted object with its owners. */
+/** A desired object and its owners. */
 class Entry {
   readonly object: PlannedObject;
   readonly #owners: Map<OwnerId, OwnerEffects>;
@@ -116,12 +116,12 @@ class Entry {
     return this.#owners;
   }
 
-  /** Effects that run after the object was created or changed, without duplicates. */
+  /** Deduplicated effects to run after the object is created or changed. */
   get effects(): readonly Effect[] {
     return new Draft(this.object, this.#owners).effects;
   }
 
-  /** Effects that run after the object was removed, without duplicates. */
+  /** Deduplicated effects to run after the object is removed. */
   get effectsWhenGone(): readonly Effect[] {
     return new Draft(this.object, this.#owners).effectsWhenGone;
   }
@@ -132,48 +132,39 @@ class Entry {
   }
 }
 
-/** A change that was computed but not accepted yet; see {@link Desired.propose}. */
+/** A change that has been computed but not yet accepted. See {@link Desired.propose}. */
 export interface Proposal {
   readonly changes: Changes;
-  /**
-   * The objects that the owners in `changes` wanted before or want now. Undefined means that no owner would want the
-   * object any more.
-   */
+  /** Every object that the changed owners had or will have. Undefined if it would have no owner left. */
   readonly entries: ReadonlyMap<Identity, Draft | undefined>;
-  /** The number of changes that had been accepted when the proposal was computed. */
+  /** The version of the desired state that this proposal is based on. */
   readonly version: number;
 }
 
-/** All wanted objects with their owners. An object is wanted as long as it has an owner. */
+/** The desired state. An object stays in it as long as it has at least one owner. */
 export class Desired {
   readonly #entries = new Map<Identity, Entry>();
   readonly #byOwner = new Map<OwnerId, readonly Wanted[]>();
   #version = 0;
 
-  /** Returns the wanted object with this identity. */
   get(identity: Identity): Entry | undefined {
     return this.#entries.get(identity);
   }
 
-  /** Returns the identities of all wanted objects. */
   identities(): Iterable<Identity> {
     return this.#entries.keys();
   }
 
-  /** Returns the objects that an owner wants. */
   wantedBy(owner: OwnerId): readonly Wanted[] {
     return this.#byOwner.get(owner) ?? [];
   }
 
-  /** Returns all owners that want at least one object. */
+  /** Returns every owner with at least one desired object. */
   owners(): Iterable<OwnerId> {
     return this.#byOwner.keys();
   }
 
-  /**
-   * Computes the result of `changes` without accepting them. Throws OBJECT_CONFLICT when two owners would want
-   * different values of one object.
-   */
+  /** Previews `changes`. Throws OBJECT_CONFLICT if two owners would disagree on an object's value. */
   propose(changes: Changes): Proposal {
     const drafts = new Map<Identity, Draft | undefined>();
     const former: Identity[] = [];
@@ -192,8 +183,8 @@ export class Desired {
   }
 
   /**
-   * Accepts a proposal and returns the changes that would undo it. Throws OBJECT_CONFLICT, and changes nothing, when
-   * the proposal conflicts with a change that was accepted after it was computed.
+   * Commits a proposal and returns the changes that would undo it. Throws OBJECT_CONFLICT without changing
+   * anything if the proposal conflicts with a change accepted in the meantime.
    */
   accept(proposal: Proposal): Changes {
     const { changes, entries } =
@@ -216,10 +207,7 @@ export class Desired {
     return undo;
   }
 
-  /**
-   * Returns the draft for an identity, or undefined when no owner wants the object. Creates the draft from the current
-   * entry if necessary.
-   */
+  /** Gets or creates the draft for an object. Returns undefined if the object is not desired. */
   #draft(drafts: Map<Identity, Draft | undefined>, identity: Identity): Draft | undefined {
     const begun = drafts.get(identity);
     if (begun !== undefined) return begun;
@@ -238,7 +226,7 @@ export class Desired {
       drafts.set(identity, draft);
     } else if (!deepEqual(draft.object, object)) {
       if (draft.size > 0) throw conflict(identity, owner, object, draft);
-      // The same change removes all former owners, so the new value replaces the old one.
+      // This change also removes all previous owners, so the new value can replace the old one.
       draft = draft.withObject(object);
       drafts.set(identity, draft);
     }

@@ -19,7 +19,7 @@ import {
   type PlannedObject,
 } from "./object.ts";
 
-/** One step towards the wanted state. */
+/** A single create, change or delete that moves the host toward the desired state. */
 export type Step =
   | {
       readonly step: "create";
@@ -33,33 +33,33 @@ export type Step =
       readonly object: PlannedObject;
       readonly former: PlannedObject;
       readonly effects: readonly Effect[];
-      /** Set when the step restores the value from before weft. If the object is gone, there is nothing to restore. */
+      /** Set if the step restores the host's original value. It is a no-op if the object is gone. */
       readonly restores?: true;
     }
   | { readonly step: "delete"; readonly identity: Identity; readonly object: PlannedObject };
 
-/** The steps that turn some existing objects into the wanted ones. */
+/** The steps that take a set of objects from the current state to the desired state. */
 export interface StepList {
   /** Deletions, from the highest rank to the lowest. */
   readonly deletions: readonly Step[];
-  /** Identities without a deletion step of their own: the deletion or rebuild of their container removes them. */
+  /** Objects that need no delete step, because deleting or rebuilding their parent removes them. */
   readonly implied: ReadonlySet<Identity>;
   /** Creations and changes, from the lowest rank to the highest. */
   readonly creations: readonly Step[];
 }
 
-/** A wanted object, with the effects of its creation or change. */
+/** A desired object and the effects to run after creating or changing it. */
 interface WantedObject {
   readonly object: PlannedObject;
   readonly effects: readonly Effect[];
 }
 
-/** Returns the object that owners want under an identity. */
+/** Looks up a desired object by identity. */
 export type WantedOf = (identity: Identity) => WantedObject | undefined;
 
 /**
- * Compares the existing objects with the wanted ones, for `identities`, and returns the steps to make. When an object
- * has to be created again, so have all objects in it, including those of other owners.
+ * Compares the current and desired state of `identities` and returns the steps to apply. Recreating an object
+ * also recreates everything inside it, including other owners' objects.
  */
 export function diff(
   identities: Iterable<Identity>,
@@ -81,10 +81,7 @@ export function diff(
   };
 }
 
-/**
- * Sorts steps by rank and keeps the order within a rank. Grouping the steps first is faster than sorting them all,
- * because there are few ranks.
- */
+/** Stable sort by rank. There are few ranks, so bucketing is faster than sorting all the steps. */
 function byRank(steps: readonly Step[], rankOf: (object: PlannedObject) => number): readonly Step[] {
   const ranked = new Map<number, Step[]>();
   for (const step of steps) {
@@ -96,17 +93,17 @@ function byRank(steps: readonly Step[], rankOf: (object: PlannedObject) => numbe
   return [...ranked].sort(([a], [b]) => a - b).flatMap(([, same]) => same);
 }
 
-/** The state of one {@link diff}: the steps that were decided so far. */
+/** Accumulates the steps for one {@link diff} call. */
 class Comparison {
   readonly deletions = new Map<Identity, Step>();
   readonly creations = new Map<Identity, Step>();
   readonly #wantedOf: WantedOf;
   readonly #belief: Belief;
-  /** Objects that disappear with their container, or that have to be released because it disappears. */
+  /** Objects that will disappear with their parent, or must be released when it is removed. */
   readonly #lost = new Set<Identity>();
-  /** Tables whose change also removes all their elements. */
+  /** Tables being rebuilt, which clears all their elements. */
   readonly #rebuilt = new Set<Identity>();
-  /** Objects to decide about again, because their container disappears. */
+  /** Objects to re-evaluate because their parent is being removed. */
   readonly #queue: Identity[] = [];
 
   constructor(wantedOf: WantedOf, belief: Belief) {
@@ -120,7 +117,7 @@ class Comparison {
     for (const identity of this.#queue) this.#decide(identity);
   }
 
-  /** Returns the identities that the deletion or rebuild of a container removes. */
+  /** Returns the objects that are removed implicitly when a parent is deleted or rebuilt. */
   implied(): ReadonlySet<Identity> {
     const implied = new Set<Identity>();
     for (const [identity, { object }] of this.deletions) {
@@ -141,8 +138,8 @@ class Comparison {
   }
 
   /**
-   * Whether the object is the bridge port of a link that weft did not create. The link outlives the bridge, so its
-   * former bridge has to be restored.
+   * Whether the object is the bridge membership of a link that weft did not create. That link outlives weft's
+   * bridge, so its original membership must be restored explicitly.
    */
   #isForeignPort(object: KernelObject): boolean {
     if (object.kind !== "port") return false;
@@ -160,7 +157,7 @@ class Comparison {
     } else if (found === undefined || this.#lost.has(identity)) {
       this.#create(identity, wanted);
       if (found === undefined) this.#loseHeldContents(identity);
-      // Objects that outlive their container, above all held objects, must be deleted before they can be created again.
+      // Objects that outlive their parent, mainly held objects, must be deleted before they can be recreated.
       if (found !== undefined) this.deletions.set(identity, { step: "delete", identity, object: found });
     } else {
       this.#change(identity, wanted, found);
@@ -183,9 +180,9 @@ class Comparison {
   }
 
   /**
-   * Whether the parent of a wanted link is missing, and weft did not create the parent. It may only have been renamed,
-   * with weft's link still on it. Without the parent weft could not create its link again, so the link stays as it is
-   * and is reported as drift.
+   * Whether a desired link's parent interface is missing and was not created by weft. The parent may just
+   * have been renamed, with weft's link still attached. The link could not be recreated without it, so it is
+   * left alone and reported as drift.
    */
   #lacksForeignParent(wanted: PlannedObject): boolean {
     if (wanted.kind !== "link") return false;
@@ -200,15 +197,12 @@ class Comparison {
     this.creations.set(identity, { step: "create", identity, object, effects });
   }
 
-  /** Decides again about all objects in a container. */
+  /** Queues all of an object's descendants for re-evaluation. */
   #loseContents(identity: Identity): void {
     for (const child of this.#belief.inside(identity)) this.#markLost(child);
   }
 
-  /**
-   * Decides again about the held objects in a container that somebody else removed: they are held in an object that no
-   * longer exists.
-   */
+  /** Queues held objects for re-evaluation after their parent was removed externally. */
   #loseHeldContents(identity: Identity): void {
     for (const child of this.#belief.inside(identity))
       if (this.#belief.get(child)?.kind === "held") this.#markLost(child);
@@ -222,8 +216,8 @@ class Comparison {
 }
 
 /**
- * The ranks of the kinds. Objects are created from the lowest rank to the highest and deleted in the reverse order, so
- * a kind has a higher rank than the kinds that it needs. Held objects get their rank from their {@link HeldHandler}.
+ * Dependency order of the object kinds. Objects are created in ascending rank and deleted in descending rank,
+ * so each kind ranks above its dependencies. Held objects get their rank from their {@link HeldHandler}.
  */
 const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   netns: 0,
@@ -239,7 +233,7 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   neighbour: 7,
   "nft-table": 10,
   "nft-element": 11,
-  // It accepts packets that weft's own table has marked.
+  // Accepts packets marked by weft's own table, so it comes after that table.
   "accept-rule": 11.2,
   "ipsec-state": 11.3,
   "ipsec-policy": 11.4,
@@ -249,21 +243,21 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
 };
 
 /**
- * Sysctls that let traffic through, such as forwarding, are written after all rules exist and restored before the rules
- * are deleted. A tunnel becomes a port of its bridge at the same time.
+ * Sysctls that let traffic through, such as IP forwarding, are set after all rules exist and restored before
+ * the rules are deleted. Tunnels are attached to their bridge at the same rank.
  */
 const openingRank = 11.5;
 
 /** VLAN links are created first, because macvlan and ipvlan links may be built on them. */
 const rankOnParent = { vlan: 2.1, macvlan: 2.2, ipvlan: 2.2 } as const;
 
-/** A route by a gateway comes after the routes to a link: one of those may lead to the gateway. */
+/** Gateway routes come after on-link routes, which may be needed to reach the gateway. */
 const gatewayRouteRank = 7.1;
 
-/** The rules of policies come before all links, so that no container is ever on its network without them. */
+/** Policy rules are created before any link, so a container is never attached without them. */
 const policyRanks = { table: -2, element: -1 } as const;
 
-/** Returns the rank that decides when a kernel object is created. */
+/** Returns a kernel object's creation rank. */
 export function rankOfObject(object: KernelObject): number {
   if (object.kind === "nft-table" && object.definition.table === policyTableName) return policyRanks.table;
   if (object.kind === "nft-element" && object.table === policyTableName) return policyRanks.element;
@@ -276,15 +270,16 @@ export function rankOfObject(object: KernelObject): number {
 }
 
 /**
- * What blocks traffic is deleted after the links that could send it: elements of some sets, and IPsec policies, without
- * which the same packets would leave unencrypted. Tables and IPsec states are deleted last.
+ * Objects that protect traffic are deleted after the links that could send it. This covers elements of
+ * blocking sets, and IPsec policies, without which packets would leave unencrypted. Tables and IPsec states
+ * are deleted last.
  */
 const closingRank = 1.5;
 const lastRank = 1.4;
 
 /**
- * Returns the rank that decides when a kernel object is deleted. It differs from {@link rankOfObject} only for objects
- * that must outlast the links, and for the elements of policies, which have to go at once.
+ * Returns a kernel object's deletion rank. It differs from {@link rankOfObject} only for objects that must
+ * outlive the links, and for policy elements, which must be removed immediately.
  */
 export function deletionRankOfObject(object: KernelObject): number {
   if (object.kind === "nft-table" || object.kind === "ipsec-state") return lastRank;
@@ -295,16 +290,19 @@ export function deletionRankOfObject(object: KernelObject): number {
   return object.kind === "nft-element" ? rankOfKind[object.kind] : rankOfObject(object);
 }
 
-/** Ranks of the held objects. A listener exists after its filter, and before the rules that lead to it. Names are published last. */
+/**
+ * Held object ranks. A listener comes after its filter and before the rules that redirect to it. DNS names
+ * are published last.
+ */
 export const heldRanks = { nameFilter: 7.9, listener: 8, view: 12, name: 13 } as const;
 
 /**
- * Objects of this rank and above let traffic or names in. A deletion removes them before the caller gets its answer,
- * and the others in the background.
+ * Objects at or above this rank admit traffic or publish DNS names. A deletion removes them before it
+ * returns, and removes lower ranks in the background.
  */
 export const withdrawnFromRank = rankOfKind["nft-table"];
 
-/** Returns the ranks of any planned object, kernel object or held object. */
+/** Rank functions that cover both kernel objects and held objects. */
 export interface Ranks {
   readonly creation: (object: PlannedObject) => number;
   readonly deletion: (object: PlannedObject) => number;

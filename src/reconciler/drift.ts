@@ -12,7 +12,7 @@ import {
 } from "../kernel/index.ts";
 import { comparePlanned, identityOfPlanned, type PlannedObject } from "./object.ts";
 
-/** One difference between the host and the objects that owners want. */
+/** A difference between the host's actual state and the desired state. */
 export type Drift =
   | { readonly drift: "missing"; readonly identity: Identity; readonly wanted: KernelObject }
   | {
@@ -21,10 +21,10 @@ export type Drift =
       readonly wanted: KernelObject;
       readonly found: KernelObject;
     }
-  /** The object carries weft's mark, and no owner wants it. */
+  /** The object is marked as weft's but is not in the desired state. */
   | { readonly drift: "left over"; readonly identity: Identity; readonly found: KernelObject };
 
-/** The objects that owners want, by identity. */
+/** A read-only view of the desired state. */
 export interface WantedObjects {
   get(identity: Identity): WantedEntry | undefined;
   identities(): Iterable<Identity>;
@@ -33,15 +33,15 @@ export interface WantedObjects {
 interface WantedEntry {
   readonly object: PlannedObject;
   /**
-   * Set for an object of an interrupted removal, which no owner wants any more. A found object without weft's mark is
-   * only taken for this one if it has the same value.
+   * Set for an object left by an interrupted removal. It matches an unmarked kernel object only if their
+   * values are equal.
    */
   readonly givenUp?: true;
 }
 
 /**
- * Adds to `found` the wanted links that an engine has taken from the host. They exist, although no reading shows them. A veth pair
- * leaves one end on the host, and is missing if this end is.
+ * Adds desired links that a container engine has moved out of the host namespace, since they exist but do not
+ * show up in a kernel read. Veth pairs are excluded, because their host end can still be checked.
  */
 export function withHandedOver(desired: WantedObjects, found: readonly Found[]): readonly Found[] {
   const away = new Map<Identity, Found>();
@@ -53,7 +53,7 @@ export function withHandedOver(desired: WantedObjects, found: readonly Found[]):
     : [...found.filter(({ object }) => !away.has(identityOf(object))), ...away.values()];
 }
 
-/** Compares the objects that were found with the objects that are wanted. No removal may run during the reading. */
+/** Compares the observed objects with the desired state. No removal may run during the kernel read. */
 export async function driftOf(desired: WantedObjects, found: readonly Found[]): Promise<readonly Drift[]> {
   const existing = new Map<Identity, Found>();
   for await (const slice of inSlices(found))
@@ -74,8 +74,8 @@ export async function driftOf(desired: WantedObjects, found: readonly Found[]): 
 }
 
 /**
- * Selects the found objects that weft may change: those that are wanted, and leftovers that carry weft's mark. A link
- * that another program created under the name of a wanted link is left out, with everything on it.
+ * Selects the observed objects that weft may modify: desired objects, and leftovers marked as weft's.
+ * Excludes any foreign link that has taken the name of a desired link, along with everything on it.
  */
 export async function manageableObjects(
   desired: Pick<WantedObjects, "get">,
@@ -83,7 +83,7 @@ export async function manageableObjects(
 ): Promise<readonly KernelObject[]> {
   const foreign = foreignLinks(desired, found);
   const ifManageable = ({ object, marked }: Found): readonly KernelObject[] => {
-    // An address on such a link is not weft's, even if weft wants the same address on its own link.
+    // An address on a foreign link is not weft's, even if the same address is desired on weft's link.
     if (foreign.size > 0 && !marked && containersOf(object).some((one) => foreign.has(one))) return [];
     const identity = identityOf(object);
     const { object: wanted, givenUp = false } = desired.get(identity) ?? {};
@@ -98,10 +98,7 @@ export async function manageableObjects(
   return objects;
 }
 
-/**
- * Whether the object is an element of a set that somebody else added to weft's table, for the chain that weft keeps for
- * users.
- */
+/** Whether the object belongs to a set that the operator added to weft's table for the user chain. */
 function isElementOfForeignSet(desired: Pick<WantedObjects, "get">, object: KernelObject): boolean {
   if (object.kind !== "nft-element") return false;
   const table = desired.get(tableIdentity(object.netns, object.family, object.table))?.object;
@@ -109,8 +106,8 @@ function isElementOfForeignSet(desired: Pick<WantedObjects, "get">, object: Kern
 }
 
 /**
- * Returns the links that another program created under the name of a link that weft should create. weft does not change
- * them. Creating weft's own link then fails with an error that names the conflict.
+ * Returns links created by other software whose names collide with links that weft needs to create. weft
+ * leaves them untouched, and creating its own link fails with a conflict error.
  */
 function foreignLinks(desired: Pick<WantedObjects, "get">, found: readonly Found[]): ReadonlySet<Identity> {
   const foreign = new Set<Identity>();
@@ -124,10 +121,7 @@ function foreignLinks(desired: Pick<WantedObjects, "get">, found: readonly Found
   return foreign;
 }
 
-/**
- * Returns the query that reads everything about `wants`. Namespaces that only `wants` needs, and `desired` does not, are
- * given up.
- */
+/** Builds the kernel query for `wants`. Namespaces that `desired` does not use are marked abandoned. */
 export function queryFor(
   wants: WantedObjects,
   desired: WantedObjects = wants,
@@ -139,14 +133,14 @@ export function queryFor(
   return { ...query, givenUp: new Set(namespaces.filter((netns) => !wanted.has(netns))) };
 }
 
-/** Returns the namespaces to read: the host's, and all that contain wanted objects. */
+/** Returns the namespaces to read: the host namespace and any that contain desired objects. */
 function namespacesOf(desired: WantedObjects): readonly NetnsRef[] {
   const namespaces = new Set<NetnsRef>([hostNetns]);
   for (const { object } of kernelObjects(desired)) if (object.kind !== "file") namespaces.add(object.netns);
   return [...namespaces];
 }
 
-/** Returns the wanted objects that must be read one by one, because the kernel has no dump of them. */
+/** Returns the desired objects that must be read individually because the kernel cannot dump them. */
 function objectsToLookUp(desired: WantedObjects): readonly KernelObject[] {
   const found: KernelObject[] = [];
   for (const { object } of kernelObjects(desired))

@@ -20,22 +20,17 @@ import {
   providesOf,
 } from "./object.ts";
 
-/** A step that failed. */
 export interface Failure {
   readonly step: Step;
   readonly error: unknown;
 }
 
-/** The result of a run. */
 export interface RunResult {
-  /**
-   * Failures, in the order of their steps. Steps that only failed because their container could not be created are left
-   * out.
-   */
+  /** Failures in step order. Omits steps that failed only because their parent could not be created. */
   readonly failures: readonly Failure[];
   /** Effects of the steps that succeeded. */
   readonly effects: readonly Effect[];
-  /** Whether a request to the kernel failed as a whole, so that nobody knows which of its steps took effect. */
+  /** Whether a whole kernel request failed, making it unknown which of its steps were applied. */
   readonly outcomeUnknown: boolean;
 }
 
@@ -45,14 +40,14 @@ export type OnFailure = "stop" | "continue";
 interface BatchResult {
   readonly done: readonly Step[];
   readonly failed: readonly Failure[];
-  /** Steps that were not tried, or that the kernel rolled back because it refused another step. */
+  /** Steps that were not attempted, or were rolled back because the kernel rejected another step. */
   readonly skipped: readonly Step[];
   readonly outcomeUnknown?: boolean;
 }
 
 const nothingDone: BatchResult = { done: [], failed: [], skipped: [] };
 
-/** Executes steps in order and records their results in the belief. */
+/** Executes steps in order and records the results in the state cache. */
 export class Executor {
   readonly #kernel: Kernel;
   readonly #handlers: HeldHandlers;
@@ -65,8 +60,8 @@ export class Executor {
   }
 
   /**
-   * Runs `steps`. Consecutive steps on kernel objects are sent to the kernel as one batch.
-   * {@link HeldHandler.alongside} says when acquisitions run at the same time.
+   * Runs `steps`, batching consecutive kernel operations. {@link HeldHandler.alongside} controls which held
+   * objects are acquired concurrently.
    */
   async run(steps: readonly Step[], onFailure: OnFailure): Promise<RunResult> {
     const failures: Failure[] = [];
@@ -84,7 +79,7 @@ export class Executor {
       for (const step of result.done) if (step.step !== "delete") effects.push(...step.effects);
       singleSteps = Math.max(0, singleSteps - batch.length);
       if (onFailure === "continue" && result.outcomeUnknown && batch.length > 1) {
-        // Nobody knows which step made the request fail, so each of them is now tried alone.
+        // We cannot tell which step caused the failure, so retry the steps one at a time.
         const again = batch.filter((step) => !result.done.includes(step));
         singleSteps = again.length;
         rest = [...again, ...rest.slice(at)];
@@ -101,8 +96,8 @@ export class Executor {
   }
 
   /**
-   * Returns the end of the batch that begins at step `at`. A batch ends before the next held object. It may begin with
-   * one held object, or with several of the same rank that can be acquired at the same time.
+   * Returns the end index of the batch starting at `at`. A batch extends up to the next held object. It may
+   * start with one held object, or several of the same rank that can be acquired concurrently.
    */
   #batchEnd(steps: readonly Step[], at: number): number {
     let end = at;
@@ -112,10 +107,7 @@ export class Executor {
     return Math.max(at + 1, end);
   }
 
-  /**
-   * Returns the rank of a step that acquires an object with {@link HeldHandler.alongside}, or undefined for any other
-   * step.
-   */
+  /** Returns the step's rank if it acquires a held object concurrently, otherwise undefined. */
   #rankAlongside(step: Step | undefined): number | undefined {
     if (step?.step !== "create" || step.object.kind !== "held") return undefined;
     const handler = this.#handlers.get(step.object.type);
@@ -138,18 +130,15 @@ export class Executor {
     };
   }
 
-  /**
-   * Sends a batch to the kernel once the running acquisitions wait for something. Skips the batch when one of them has
-   * failed by then.
-   */
+  /** Sends a kernel batch once the concurrent acquisitions have started, unless one has already failed. */
   async #afterFirstWait(
     holding: readonly Promise<BatchResult>[],
     batch: readonly Step[],
   ): Promise<BatchResult> {
     let failed = false;
     for (const one of holding) void one.then((result) => (failed ||= result.failed.length > 0));
-    // Netlink requests block this thread. One turn of the event loop lets the acquisitions send their own requests
-    // first.
+    // Netlink requests block this thread, so yield to the event loop once to let the acquisitions send their
+    // requests first.
     await new Promise<void>((resolve) => setImmediate(resolve));
     return failed ? { ...nothingDone, skipped: batch } : this.#kernelBatch(batch);
   }
@@ -197,7 +186,7 @@ export class Executor {
     );
     for (const [i, step] of batch.entries()) {
       const outcome = outcomes[i];
-      // If the step's container was refused in the same batch, the step may succeed once it is tried again.
+      // If the step's parent was rejected in the same batch, the step may succeed on retry.
       const depends = containersOfPlanned(step.object).some((one) => refused.has(one));
       if (outcome === "skipped" || (isRefusal(outcome) && depends)) {
         skipped.push(step);
@@ -218,15 +207,12 @@ export class Executor {
       this.#belief.remove(step.identity);
       return;
     }
-    // A table that was changed has lost its elements.
+    // Changing a table clears its elements.
     if (step.object.kind === "nft-table") this.#belief.remove(step.identity);
     this.#belief.add(step.object);
   }
 
-  /**
-   * Returns `rest` without the creations and changes whose container could not be created. They would only fail for the
-   * same reason.
-   */
+  /** Filters out creations and changes whose parent could not be created, since they would also fail. */
   #withoutDependents(
     rest: readonly Step[],
     failed: readonly Failure[],
@@ -256,11 +242,11 @@ function isNothingToRestore(step: Step, refusal: unknown): boolean {
 function operationOf(step: Step): Operation {
   const object = step.object as KernelObject; // steps on held objects never reach this function
   return step.step === "change"
-    ? { op: "change", object, former: step.former as KernelObject } // the former value of a kernel object is a kernel object
+    ? { op: "change", object, former: step.former as KernelObject } // the previous value is also a kernel object
     : { op: step.step, object };
 }
 
-/** Runs all effects in one call to the kernel. Calls `onError` for each one that failed. */
+/** Runs all effects in a single kernel call and invokes `onError` for each failure. */
 export async function runEffects(
   kernel: Kernel,
   effects: readonly Effect[],
@@ -275,7 +261,7 @@ export async function runEffects(
   }
   for (const [i, effect] of effects.entries()) {
     const error = outcomes[i];
-    // The link may have been deleted meanwhile. Then the effect is no longer needed.
+    // If the link has since been deleted, the effect is no longer needed.
     if (error !== undefined && !isKernelError(error, "ENODEV", "ENOENT")) onError(effect, error);
   }
 }

@@ -14,8 +14,8 @@ import { isJournalKind, type Journal, type JournalEntry, type JournalObject } fr
 import { identityOfPlanned, type PlannedObject } from "./object.ts";
 
 /**
- * Whether the journal must keep the former value of an object: it is in the host's namespace, and not on a link that
- * weft created. `isOwnLink` tells whether weft created the host's link of that name.
+ * Whether an object's original value must be journaled. This applies to objects in the host namespace that
+ * are not on a link weft created, as reported by `isOwnLink`.
  */
 export function needsJournal(
   object: PlannedObject,
@@ -25,7 +25,6 @@ export function needsJournal(
   return object.link === undefined || !isOwnLink(object.link);
 }
 
-/** The parts of the reconciler that {@link FormerValues} uses. */
 interface FormerValuesInit {
   readonly kernel: Kernel;
   readonly journal: Journal;
@@ -34,8 +33,8 @@ interface FormerValuesInit {
 }
 
 /**
- * Handles objects that cannot carry weft's mark, such as the host's sysctls. Their values from before weft are written
- * to the journal before weft changes them, and restored when no owner wants weft's value any more.
+ * Manages objects that cannot be marked as weft's, such as host sysctls. Their original values are journaled
+ * before weft changes them and restored when the last owner releases them.
  */
 export class FormerValues {
   readonly #kernel: Kernel;
@@ -50,12 +49,9 @@ export class FormerValues {
     this.#belief = belief;
   }
 
-  /**
-   * Writes the current values of the objects that the steps will change to the journal. An entry that the journal
-   * already has stays.
-   */
+  /** Journals the current values of the objects about to change. Existing entries are not overwritten. */
   async record(creations: readonly Step[]): Promise<void> {
-    // Links that the same steps create belong to weft too, although they do not exist yet.
+    // Links created by these same steps count as weft's, even though they do not exist yet.
     const newLinks = new Set<string>();
     for (const { object } of creations) {
       if (!isOwnHostLink(object)) continue;
@@ -84,9 +80,9 @@ export class FormerValues {
   }
 
   /**
-   * Returns the step that replaces a deletion: the restoration of the former value, if the journal has one, or else the
-   * deletion itself. If the journal has no entry for a link's up state or bridge membership, weft did not set it,
-   * because weft writes the journal first. Such a state stays as it is.
+   * Turns a deletion into a restore if the journal has an original value. A link's up state or bridge
+   * membership with no journal entry is left unchanged: weft always journals first, so it cannot have set
+   * that state.
    */
   restoreInstead(deletion: Step): Step {
     const { object, identity } = deletion;
@@ -99,9 +95,9 @@ export class FormerValues {
   }
 
   /**
-   * Checks the objects that owners are about to give up and that seem to be gone, but have a journal entry. An object
-   * that exists after all is added to the belief, so that its former value is restored. The entries of the others are
-   * deleted: if somebody later creates an object of that name, weft must not overwrite it.
+   * Rechecks journaled objects that are about to be released but are missing from the cache. Those that still
+   * exist are cached again so that their original values get restored. The rest are dropped from the journal,
+   * so that weft never overwrites a later object with the same name.
    */
   async refresh(givenUp: readonly Identity[]): Promise<void> {
     const entries = givenUp.flatMap((identity) => {
@@ -117,8 +113,8 @@ export class FormerValues {
   }
 
   /**
-   * Deletes the entries of objects on host links that a reading did not find. The objects disappeared with their link.
-   * A new link of that name is another link, and keeps its own values.
+   * Drops journal entries for host links that no longer exist, so that their saved values are never applied
+   * to a new link with the same name.
    */
   async forgetGoneLinks(found: readonly Found[]): Promise<void> {
     const entries = [...this.#journal.entries()];
@@ -132,21 +128,21 @@ export class FormerValues {
     if (gone.length > 0) await this.#journal.forget(gone.map(({ object }) => identityOf(object)));
   }
 
-  /** Returns the objects in the journal that no owner wants any more. */
+  /** Returns the journaled objects that are no longer desired. */
   unwanted(): readonly KernelObject[] {
     return [...this.#journal.entries()].flatMap(({ object }) =>
       this.#desired.get(identityOfPlanned(object)) === undefined ? [object] : [],
     );
   }
 
-  /** Deletes the entries of objects that no owner wants any more and that have been restored. */
+  /** Drops the journal entries of restored objects that are no longer desired. */
   async forget(identities: readonly Identity[]): Promise<void> {
     const done = identities.filter((one) => this.#desired.get(one) === undefined && this.has(one));
     for (const identity of done) this.#belief.remove(identity);
     if (done.length > 0) await this.#journal.forget(done);
   }
 
-  /** Deletes the entries of objects that could not be written. The next attempt reads their current values again. */
+  /** Drops the journal entries of failed writes, so that the next attempt rereads the current values. */
   async forgetUnwritten(creations: readonly Identity[]): Promise<void> {
     const unwritten = creations.filter((one) => this.#belief.get(one) === undefined && this.has(one));
     if (unwritten.length > 0) await this.#journal.forget(unwritten);

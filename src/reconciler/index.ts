@@ -1,4 +1,4 @@
-// Compares the plans with the kernel, and writes the difference.
+// Compares the desired state with the kernel and applies the difference.
 // Start with reconciler.ts.
 // May import: kernel, store, core.
 

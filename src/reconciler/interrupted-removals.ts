@@ -5,10 +5,7 @@ import type { Changes, Desired } from "./desired.ts";
 import type { WantedObjects } from "./drift.ts";
 import { identityOfPlanned, type PlannedObject, type Wanted } from "./object.ts";
 
-/**
- * Returns the wanted objects, followed by the objects of interrupted removals, so that one reading of the kernel covers
- * both.
- */
+/** Extends the desired state with objects from interrupted removals, so one kernel read covers both. */
 export function withInterrupted(desired: WantedObjects, interrupted: readonly Changes[]): WantedObjects {
   if (interrupted.length === 0) return desired;
   const remains = new Map<Identity, { readonly object: PlannedObject; readonly givenUp: true }>();
@@ -18,14 +15,14 @@ export function withInterrupted(desired: WantedObjects, interrupted: readonly Ch
   }
   return {
     get: (identity) => desired.get(identity) ?? remains.get(identity),
-    // Wanted objects come first: a namespace that has two names is read under the first name.
+    // Desired objects come first, because a namespace with two names is read under the first one.
     identities: () => [...desired.identities(), ...remains.keys()],
   };
 }
 
 /**
- * Makes the owners of interrupted removals want the objects that still exist, so that the normal take-down removes
- * them. Returns the effects of the objects that are already gone.
+ * Puts the surviving objects of interrupted removals back in the desired state so that the normal teardown
+ * removes them. Returns the removal effects of objects that are already gone.
  */
 export function wantRemainingObjects(
   desired: Desired,
@@ -52,8 +49,8 @@ export function wantRemainingObjects(
 }
 
 /**
- * Whether `object` is a link that weft moved into a sandbox and that is still there, although another owner now wants
- * the link `successor` under the same name. Moved links carry no mark, so their MAC addresses are compared.
+ * Whether `object` is a link that weft moved into a sandbox and that still occupies the name now claimed by
+ * `successor`. Moved links have no ownership mark, so they are told apart by MAC address.
  */
 function isMovedLink(object: PlannedObject, successor: PlannedObject, found: readonly Found[]): boolean {
   if (object.kind !== "link" || object.spec.type !== "moved" || successor.kind !== "link") return false;

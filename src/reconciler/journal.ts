@@ -6,8 +6,8 @@ import type { PlannedObject } from "./object.ts";
 const onLink = { netns: z.string(), link: z.string() };
 
 /**
- * A kernel object that cannot carry weft's mark. src/kernel/objects.ts explains the fields. It has no schemas itself, because the
- * threads and the command line load it and start sooner without zod.
+ * A kernel object that cannot be marked as weft's. The fields are documented in src/kernel/objects.ts, which
+ * has no schemas of its own so that worker threads and the CLI can load it without zod.
  */
 const JournalObject = z.discriminatedUnion("kind", [
   recordOf({
@@ -32,23 +32,20 @@ const JournalObject = z.discriminatedUnion("kind", [
 ]);
 export type JournalObject = z.infer<typeof JournalObject>;
 
-/** Whether the journal can keep objects of this kind. */
+/** Whether objects of this kind can be journaled. */
 export function isJournalKind(object: PlannedObject): object is JournalObject {
   return ["sysctl", "port", "address", "up"].includes(object.kind);
 }
 
-/** The value that an object had before weft wrote it. */
+/** An object's original value, from before weft modified it. */
 const JournalEntry = recordOf({
   object: JournalObject,
-  /** The former value, or null when the object did not exist. */
+  /** The original value, or null if the object did not exist. */
   former: JournalObject.nullable(),
 });
 export type JournalEntry = z.infer<typeof JournalEntry>;
 
-/**
- * Keeps former values durably, so that a later process can restore them. An entry is written before weft changes the
- * object.
- */
+/** A write-ahead record of original values, so that they can be restored even after a restart. */
 export interface Journal {
   get(identity: Identity): JournalEntry | undefined;
   entries(): Iterable<JournalEntry>;
@@ -57,10 +54,10 @@ export interface Journal {
   forget(identities: readonly Identity[]): Promise<void>;
 }
 
-/** The entries, each with the host and boot that it belongs to; see {@link StoreJournal.startOn}. */
+/** Journal entries, tagged with the host and boot they belong to. See {@link StoreJournal.startOn}. */
 const table = new Table("journal", recordOf({ ...JournalEntry.unwrap().shape, host: z.string().optional() }));
 
-/** A journal in the controller's store. Each method that reads throws STORE for a damaged entry. */
+/** A journal backed by the controller's store. Reads throw STORE if an entry is corrupt. */
 export class StoreJournal implements Journal {
   readonly #store: Store;
   #host: string | undefined;
@@ -92,8 +89,8 @@ export class StoreJournal implements Journal {
   }
 
   /**
-   * Starts to keep entries for `host`, which identifies a network namespace and its boot. Deletes the entries of all
-   * other hosts: after a boot the values that weft wrote are gone, and the current ones are the host's own.
+   * Binds the journal to `host`, which identifies a network namespace and a boot. Entries for any other host
+   * are deleted: a reboot discards weft's changes, so there is nothing left to restore.
    */
   async startOn(host: string): Promise<void> {
     this.#host = host;
@@ -109,7 +106,7 @@ function withoutHost({ object, former }: JournalEntry): JournalEntry {
   return { object, former };
 }
 
-/** Returns the table's key for an identity. Identities are encoded because they can contain slashes. */
+/** Returns the store key for an identity, which is URL-encoded because it can contain slashes. */
 function keyOf(identity: Identity): string {
   return encodeURIComponent(identity);
 }

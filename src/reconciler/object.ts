@@ -11,8 +11,8 @@ import {
 } from "../kernel/index.ts";
 
 /**
- * An object that weft's process holds, such as a listening socket or a published name. The kernel cannot report it, and
- * it disappears with the process.
+ * An in-process resource, such as a listening socket or a published DNS name. It cannot be read back from the
+ * kernel and disappears when the process exits.
  */
 export interface HeldObject {
   readonly kind: "held";
@@ -20,7 +20,7 @@ export interface HeldObject {
   readonly type: string;
   /** Unique within its type. */
   readonly id: string;
-  /** Plain data for the handler. When it changes, the handler changes the object. */
+  /** Plain data for the handler. Changing it triggers an update of the object. */
   readonly spec: unknown;
   /** Identities of the kernel objects that must exist before this object is acquired. */
   readonly within: readonly Identity[];
@@ -29,38 +29,35 @@ export interface HeldObject {
 /** Any object that a plan can contain. */
 export type PlannedObject = KernelObject | HeldObject;
 
-/** An object that an owner wants, with the effects of its creation and removal. */
+/** A desired object and the side effects of creating and removing it. */
 export interface Wanted {
   readonly object: PlannedObject;
-  /** Effects that run after the object was created or changed. */
+  /** Effects to run after the object is created or changed. */
   readonly effects?: readonly Effect[];
-  /** Effects that run after the object was removed because no owner wants it any more, or replaced by another value. */
+  /** Effects to run after the object loses its last owner and is removed, or its value is replaced. */
   readonly effectsWhenGone?: readonly Effect[];
 }
 
-/**
- * Identifies an owner of objects: `network:ID`, `endpoint:ID`, `sandbox:ID`, or `host:NAME` for objects that all networks
- * need together.
- */
+/** An object owner: `network:ID`, `endpoint:ID`, `sandbox:ID`, or `host:NAME` for host-wide objects. */
 export type OwnerId = string;
 
-/** Returns the identity of an object of either sort. */
+/** Returns the identity of a kernel object or held object. */
 export function identityOfPlanned(object: PlannedObject): Identity {
   if (object.kind !== "held") return identityOf(object);
   return `held ${object.type} ${object.id}` as Identity; // identities of kernel objects never begin with "held"
 }
 
-/** Returns the identities of objects that are created together with `object`: the other end of a veth pair. */
+/** Returns the identities of objects created along with `object`, i.e. a veth peer. */
 export function providesOf(object: PlannedObject): readonly Identity[] {
   return object.kind === "held" ? [] : alsoProvides(object);
 }
 
-/** Returns the identity of `object`, followed by the identities of the objects that are created together with it. */
+/** Returns the identity of `object` followed by those of any objects created along with it. */
 export function allIdentitiesOf(object: PlannedObject): readonly Identity[] {
   return [identityOfPlanned(object), ...providesOf(object)];
 }
 
-/** Returns the identities of the objects that must exist before `object`, such as its namespace. */
+/** Returns the identities of the parents that must exist before `object`, such as its namespace. */
 export function containersOfPlanned(object: PlannedObject): readonly Identity[] {
   return object.kind === "held" ? object.within : containersOf(object);
 }
@@ -74,29 +71,27 @@ export function comparePlanned(wanted: PlannedObject, found: PlannedObject): Dif
 /** Acquires and releases the held objects of one type. */
 export interface HeldHandler {
   readonly type: string;
-  /** The rank of the objects; see diff.ts. */
+  /** The position of these objects in the creation order. See diff.ts. */
   readonly rank: number;
   /**
-   * Whether other steps may run while {@link acquire} is still running: acquisitions of the same rank, and the kernel
-   * objects that follow them. `acquire` must then take everything that those steps rely on before it first awaits
-   * something.
+   * Whether {@link acquire} may run concurrently with other acquisitions of the same rank and the kernel
+   * steps that follow. If so, it must claim everything that those steps depend on before its first `await`.
    */
   readonly alongside?: boolean;
-  /** Acquires the object. When it rejects, nothing is held. */
+  /** Acquires the object. Must hold nothing if it rejects. */
   acquire(object: HeldObject): Promise<void>;
   /**
-   * Changes an object that is held. When it rejects, the former object is still held. Without this method, the former
-   * object is released and the new one acquired.
+   * Updates a held object in place, keeping the previous one on failure. If this method is omitted, the
+   * previous object is released and the new one acquired.
    */
   change?(object: HeldObject, former: HeldObject): Promise<void>;
-  /** Releases the object. */
   release(object: HeldObject): Promise<void>;
 }
 
-/** The handlers of one reconciler, by type. */
+/** A reconciler's handlers, keyed by type. */
 export type HeldHandlers = ReadonlyMap<string, HeldHandler>;
 
-/** Returns the handler of a held object. Throws INTERNAL when its type has no handler. */
+/** Returns the handler for a held object. Throws INTERNAL if none is registered. */
 export function handlerOf(handlers: HeldHandlers, object: HeldObject): HeldHandler {
   const handler = handlers.get(object.type);
   if (handler === undefined)

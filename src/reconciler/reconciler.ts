@@ -36,58 +36,52 @@ import {
 } from "./object.ts";
 import { type Applied, effectsAfterRemoval, type ReconcilerEvent, Removals } from "./removals.ts";
 
-/** The parts that a {@link Reconciler} is built from. */
 export interface ReconcilerInit {
   readonly kernel: Kernel;
   readonly journal: Journal;
-  /** One handler for each type of held object; see object.ts. */
+  /** One handler per type of held object. See object.ts. */
   readonly held: readonly HeldHandler[];
-  /** The folder of the namespaces that weft creates. Everything in it belongs to weft. */
+  /** Directory for the namespaces that weft creates. weft owns everything in it. */
   readonly netnsFolder?: string;
-  /** The folder of the sandboxes' files. Everything in it belongs to weft. */
+  /** Directory for sandbox files. weft owns everything in it. */
   readonly fileFolder?: string;
   /**
-   * Returns what has to change together with `changes`, because it follows from all records and not from one. It is called for each
-   * change, when the earlier ones are done.
+   * Returns additional changes to objects that are derived from all records rather than from a single one.
+   * Called for each change after all earlier changes have finished.
    */
   readonly consequences?: (changes: Changes) => Changes;
 }
 
-/** Options of {@link Reconciler.sync}. */
 export interface SyncOptions {
-  /**
-   * Owners whose effects run even if their objects already exist. A crash may have come between the change and its
-   * effects.
-   */
+  /** Owners whose effects run even if their objects already exist, in case a crash skipped them. */
   readonly repeatEffectsOf?: ReadonlySet<OwnerId>;
   /**
-   * Removals that a crash or an error interrupted: the former objects of owners that want nothing any more. Those that
-   * still exist are removed as by {@link Reconciler.takeDown}. None is created again.
+   * Removals interrupted by a crash or error, given as each deleted owner's last objects. Any that still
+   * exist are removed as in {@link Reconciler.takeDown}, and none are recreated.
    */
   readonly interrupted?: readonly Changes[];
 }
 
-/** The result of {@link Reconciler.sync}. */
 export interface Synced extends Applied {
   readonly failures: readonly Failure[];
   /**
-   * Wanted objects that are still missing or different. `failures` lacks those whose container failed. Also all unwanted
-   * objects, if some of them could not be removed.
+   * Desired objects that are still missing or incorrect, including those omitted from `failures` because
+   * their parent failed. If any leftover could not be removed, all leftovers are listed too.
    */
   readonly unrepaired: readonly Identity[];
   /** The results of the interrupted removals, in the order of {@link SyncOptions.interrupted}. */
   readonly takenDown: readonly Applied[];
 }
 
-/** The result of a run, with the deletions that remain for the background. */
+/** The result of a run, plus the deletions deferred to the background. */
 interface Run extends RunResult {
   readonly background: readonly Step[];
 }
 
 /**
- * Makes the objects on the host match what their owners want. It is the only part of weft that changes the host's
- * network. Changes are made one after another. Rules and names of removed objects are withdrawn at once, and the rest
- * is removed in the background.
+ * Reconciles the host with the desired state. This is the only part of weft that modifies host networking,
+ * and it applies changes one at a time. On removal, firewall rules and DNS names are withdrawn immediately
+ * and everything else is deleted in the background.
  */
 export class Reconciler {
   readonly events = new Events<ReconcilerEvent>();
@@ -114,20 +108,20 @@ export class Reconciler {
     this.#removals = new Removals(kernel, this.#belief, this.events);
   }
 
-  /** The wanted objects and their owners, for reading. */
+  /** A read-only view of the desired state. */
   get desired(): Pick<Desired, "get" | "wantedBy" | "owners" | "identities"> {
     return this.#desired;
   }
 
-  /** The objects that exist, as far as the reconciler knows: weft's kernel objects and all held objects. */
+  /** A read-only view of the cached current state: weft's kernel objects and all held objects. */
   get belief(): Pick<Belief, "get" | "identities"> {
     return this.#belief;
   }
 
   /**
-   * Changes what some owners want, and changes the host accordingly. If a step fails, undoes the whole change and
-   * throws the error of the step. Throws TEARDOWN if undoing the change fails too. Throws OBJECT_CONFLICT, before it
-   * changes anything, when two owners want different values of one object.
+   * Updates the desired state and applies it to the host. If a step fails, rolls back the whole change and
+   * throws that step's error, or TEARDOWN if the rollback also fails. Throws OBJECT_CONFLICT up front if two
+   * owners disagree on an object's value.
    */
   change(changes: Changes): Promise<Applied> {
     return this.#locked(async () => {
@@ -147,8 +141,8 @@ export class Reconciler {
   }
 
   /**
-   * Like {@link change}, but for removals: continues after a failure, because the owners have already been deleted.
-   * {@link Applied.removed} reports all failures.
+   * Like {@link change}, but for removals. It continues past failures instead of rolling back, because the
+   * owners are already deleted. {@link Applied.removed} reports all failures.
    */
   takeDown(changes: Changes): Promise<Applied> {
     return this.#locked(() => this.#takeDown(changes));
@@ -162,25 +156,23 @@ export class Reconciler {
     });
   }
 
-  /**
-   * Changes what some owners want, but not the host. A start does this before its {@link sync}. Throws OBJECT_CONFLICT.
-   */
+  /** Updates only the desired state. Used at startup before {@link sync}. Throws OBJECT_CONFLICT. */
   stage(changes: Changes): void {
     this.#desired.accept(this.#desired.propose(changes));
   }
 
   /**
-   * Like {@link stage}, but waits for the changes that are running or queued, and calls `changes` after them. Before
-   * that, the records may not match what the owners want.
+   * Like {@link stage}, but calls `changes` only after running and queued changes have finished. Until then,
+   * the records may not match the desired state.
    */
   stageAfterPending(changes: () => Changes): Promise<void> {
     return this.#locked(async () => this.stage(changes()));
   }
 
   /**
-   * Reads the host and makes all objects match what their owners want. Objects that already match are not touched.
-   * Objects that carry weft's mark and that no owner wants are removed. Continues after failures and returns them.
-   * `removed` rejects when a leftover could not be removed.
+   * Full resync: reads the host, repairs objects that differ from the desired state, and removes leftovers
+   * marked as weft's. Continues past failures and returns them. `removed` rejects if a leftover could not be
+   * removed.
    */
   sync({ repeatEffectsOf = new Set(), interrupted = [] }: SyncOptions = {}): Promise<Synced> {
     return this.#locked(async () => {
@@ -212,8 +204,8 @@ export class Reconciler {
   }
 
   /**
-   * Like {@link sync}, but only for the nftables rules in the host's namespace, so its cost does not depend on the
-   * number of sandboxes. Returns the differences that were repaired. Throws KernelError when the rules cannot be read.
+   * Like {@link sync}, but limited to the nftables rules in the host namespace, so its cost is independent of
+   * the number of sandboxes. Returns the drift it repaired. Throws KernelError if the rules cannot be read.
    */
   syncRules(): Promise<{ readonly repaired: readonly Drift[]; readonly failures: readonly Failure[] }> {
     return this.#locked(async () => {
@@ -235,10 +227,7 @@ export class Reconciler {
     });
   }
 
-  /**
-   * Returns the differences between the host and the wanted objects. Held objects are left out, because they cannot be
-   * read.
-   */
+  /** Reports drift from the desired state. Held objects are excluded because they cannot be read back. */
   drift(): Promise<readonly Drift[]> {
     return this.#locked(async () => {
       await this.#removals.allDeleted();
@@ -247,17 +236,17 @@ export class Reconciler {
     });
   }
 
-  /** Runs effects that belong to no object, while changes go on. Failures are reported as events. */
+  /** Runs standalone effects concurrently with changes. Failures are reported as events. */
   runEffects(effects: readonly Effect[]): Promise<void> {
     return this.#removals.runEffects(effects);
   }
 
-  /** Resolves when all background removals have ended. */
+  /** Resolves when all background removals have finished. */
   idle(): Promise<void> {
     return this.#removals.idle();
   }
 
-  /** Releases all held objects and closes the kernel's sockets. Kernel objects stay. */
+  /** Releases all held objects and closes the netlink sockets. Kernel objects are left in place. */
   async close(): Promise<void> {
     await this.#locked(async () => {
       await this.idle();
@@ -291,8 +280,8 @@ export class Reconciler {
   }
 
   /**
-   * Compares the existing objects with the wanted ones. An IPsec state with which this host sends is created only when
-   * an owner begins to want it; see {@link IpsecStateObject.sends}.
+   * Diffs the current and desired state. An outbound IPsec state is created only when it first becomes
+   * desired, and never recreated. See {@link IpsecStateObject.sends}.
    */
   #diff(identities: Iterable<Identity>, wantedOf: WantedOf): StepList {
     const steps = diff(identities, wantedOf, this.#belief, this.#ranks);
@@ -319,9 +308,8 @@ export class Reconciler {
   }
 
   /**
-   * Makes the host ready for the steps. Waits for background removals that block a creation, and records the values
-   * from before weft in the journal. Returns the steps, with deletions replaced by restorations where the journal has
-   * such a value.
+   * Waits for background removals that would block a creation, then journals the original values. Returns the
+   * steps, with deletions replaced by restores where the journal has an original value.
    */
   async #prepare(steps: StepList): Promise<StepList> {
     await this.#removals.waitFor(identitiesNeeded(steps.creations));
@@ -329,7 +317,7 @@ export class Reconciler {
     return { ...steps, deletions: steps.deletions.map((step) => this.#formerValues.restoreInstead(step)) };
   }
 
-  /** Runs the deletions that cannot wait, and then the creations. Returns the other deletions, for the background. */
+  /** Runs the urgent deletions, then the creations. Returns the deletions left for the background. */
   async #run({ deletions, creations }: StepList, onFailure: OnFailure): Promise<Run> {
     const createdIdentities = new Set<Identity>();
     if (deletions.length > 0)
@@ -347,12 +335,12 @@ export class Reconciler {
     const result = await this.#executor.run([...now, ...creations], onFailure);
     const failed = new Set(result.failures.map(({ step }) => step));
     const stopped = onFailure === "stop" && failed.size > 0;
-    // After a stop, #rollBack clears the journal entries.
+    // If the run stopped on a failure, `#rollBack` clears the journal entries instead.
     if (!stopped) await this.#formerValues.forget(identitiesOfSteps(now.filter((step) => !failed.has(step))));
     return { ...result, background: [...background] };
   }
 
-  /** Undoes a change that failed, and waits until the objects that it created are gone. Returns the errors. */
+  /** Rolls back a failed change and waits for its objects to be removed. Returns any errors. */
   async #rollBack(undo: Changes, steps: StepList, outcomeUnknown: boolean): Promise<readonly unknown[]> {
     if (outcomeUnknown) await this.#rereadHost();
     const proposal = this.#desired.propose(undo);
@@ -364,15 +352,16 @@ export class Reconciler {
       () => [],
       (error: unknown) => [error],
     );
-    // Forget the journaled values of objects that were never written, or that have been restored.
+    // Drop the journal entries of objects that were never written or have been restored.
     const journaled = identitiesOfSteps(steps.creations);
     await this.#formerValues.forget(journaled.filter((one) => this.#belief.get(one) === undefined));
     return errors;
   }
 
   /**
-   * Re-reads the kernel. Objects of interrupted removals that still exist are wanted again, so that the normal take-down
-   * removes them. Returns the effects that follow the removal of the objects that are gone already.
+   * Refreshes the cache from the kernel. Surviving objects of interrupted removals are put back in the
+   * desired state so that the normal teardown removes them. Returns the removal effects of those already
+   * gone.
    */
   async #observe(interrupted: readonly Changes[] = []): Promise<readonly Effect[]> {
     await this.#removals.allDeleted();
@@ -383,7 +372,7 @@ export class Reconciler {
     return wantRemainingObjects(this.#desired, this.#belief, interrupted, found);
   }
 
-  /** Returns the wanted objects that are missing or different, as far as the reconciler knows. */
+  /** Returns the desired objects that are missing or incorrect according to the cache. */
   #unrepaired(): readonly Identity[] {
     return [...this.#desired.identities()].filter((identity) => {
       const wanted = this.#desired.get(identity)?.object;
@@ -393,13 +382,13 @@ export class Reconciler {
     });
   }
 
-  /** Reads the host again after a request to the kernel failed with an unknown outcome. */
+  /** Refreshes the cache after a kernel request failed with an unknown outcome. */
   async #rereadHost(): Promise<void> {
     await this.#observe().catch(() => {}); // the caller already reports the first error
   }
 }
 
-/** Returns the objects that no owner would want any more. */
+/** Returns the objects that the proposal would leave without an owner. */
 function givenUpBy({ entries }: Proposal): readonly Identity[] {
   return [...entries].flatMap(([identity, wanted]) => (wanted === undefined ? [identity] : []));
 }
@@ -421,16 +410,16 @@ function identitiesOfSteps(steps: readonly Step[]): readonly Identity[] {
   return steps.map(({ identity }) => identity);
 }
 
-/** The result of a take-down that failed before its first step. */
+/** The result of a teardown that failed before its first step. */
 function failedTakeDown(error: unknown): Applied {
   const removed = Promise.reject(error);
-  removed.catch(() => {}); // avoids an unhandled rejection when nobody awaits it
+  removed.catch(() => {}); // avoids an unhandled rejection if never awaited
   return { removed };
 }
 
 /**
- * The error for a change that failed and could not be undone completely. The owner must keep its record until the
- * remaining objects are gone.
+ * Builds the error for an incomplete rollback. The owner must keep its record until the remaining objects are
+ * removed.
  */
 function rollbackFailed(cause: unknown, errors: readonly unknown[]): WeftError {
   const reasons = errors.map(messageOf).join("; ");

@@ -16,27 +16,27 @@ import { deletionRankOfObject, type Step } from "./diff.ts";
 import { runEffects } from "./executor.ts";
 import { allIdentitiesOf, type PlannedObject } from "./object.ts";
 
-/** An event about work that a reconciler does in the background. */
+/** Reports a failure in the reconciler's background work. */
 export type ReconcilerEvent =
   | { readonly event: "effect-failed"; readonly effect: Effect; readonly error: unknown }
   | { readonly event: "removal-failed"; readonly errors: readonly unknown[] };
 
-/** A change that was made. */
+/** The result of an applied change. */
 export interface Applied {
   /**
-   * Resolves when the objects that the change removes are out of the kernel. Rejects when some could not be removed.
-   * An event reports the same failure, so the caller may ignore this promise.
+   * Resolves once the change's deletions have completed in the kernel, and rejects if any failed. Failures
+   * are also emitted as events, so callers may ignore this promise.
    */
   readonly removed: Promise<void>;
 }
 
-/** Effects that run when an object is gone, by the object's identity. */
+/** Effects to run once an object is removed, keyed by its identity. */
 type EffectsAfterRemoval = ReadonlyMap<
   Identity,
   { readonly object: PlannedObject; readonly effects: readonly Effect[] }
 >;
 
-/** Returns the effects that run after the removals of a proposal. Must be called before the proposal is accepted. */
+/** Collects the effects to run after a proposal's removals. Call it before accepting the proposal. */
 export function effectsAfterRemoval(
   { entries }: Proposal,
   desired: Desired,
@@ -46,7 +46,7 @@ export function effectsAfterRemoval(
   for (const [identity, next] of entries) {
     const former = desired.get(identity);
     const object = belief.get(identity);
-    // These checks come first because a table's `effectsWhenGone` looks at all owners of the table.
+    // Do the cheap checks first, since `effectsWhenGone` iterates over all owners of a shared table.
     if (former === undefined || object === undefined || next?.object === former.object) continue;
     const effects = former.effectsWhenGone;
     if (effects.length > 0) after.set(identity, { object, effects });
@@ -54,7 +54,7 @@ export function effectsAfterRemoval(
   return after;
 }
 
-/** An object that waits to be deleted. No traffic can use it any more, but the kernel still has it for some ms. */
+/** An object queued for deletion. It is out of service but stays in the kernel for a few more ms. */
 interface Removal {
   readonly object: KernelObject;
   readonly identity: Identity;
@@ -62,18 +62,18 @@ interface Removal {
 }
 
 /**
- * Removes objects from the kernel in the background, and then runs the effects that wait for that.
+ * Deletes kernel objects in the background, then runs their removal effects.
  *
- * Objects are deleted in rounds. Those that arrive during a round are deleted together in the next round: the kernel
- * waits as long for one link as for twenty.
+ * Deletions are batched into rounds, because the kernel takes as long to delete one link as twenty. Objects
+ * queued during a round go into the next one.
  */
 export class Removals {
   readonly #kernel: Kernel;
   readonly #belief: Belief;
   readonly #events: Events<ReconcilerEvent>;
-  /** The removals that have not ended, with their effects. */
+  /** Removals whose deletions or effects are still in progress. */
   readonly #running = new Set<Promise<unknown>>();
-  /** The objects that wait to be deleted, each with the end of its deletion. */
+  /** Maps each object awaiting deletion to a promise that resolves when the attempt finishes. */
   readonly #pending = new Map<Identity, Promise<unknown>>();
   #queue: Removal[] = [];
   #round: Promise<void> | undefined;
@@ -85,9 +85,9 @@ export class Removals {
   }
 
   /**
-   * Runs `effects`, and those effects of `after` whose objects are already gone. Then starts `deletions` in the
-   * background; the belief drops their objects at once. The other effects of `after` run when the deletions have ended.
-   * `errors` are failures of the same change, which `removed` reports too.
+   * Runs `effects`, plus the `after` effects of objects that are already gone. Then drops `deletions` from
+   * the cache, starts them in the background, and runs the remaining `after` effects when they finish.
+   * `errors` are earlier failures of the same change, to be reported through `removed`.
    */
   async start(
     deletions: readonly Step[],
@@ -117,13 +117,13 @@ export class Removals {
     );
   }
 
-  /** Resolves when all removals have ended, with their effects. */
+  /** Resolves when all removals and their effects have finished. */
   async idle(): Promise<void> {
     await this.allDeleted();
     await Promise.all(this.#running);
   }
 
-  /** Resolves when none of `identities` waits to be deleted. Returns undefined when none does now. */
+  /** Waits for any pending deletions of `identities`. Returns undefined if there are none. */
   waitFor(identities: Iterable<Identity>): Promise<unknown> | undefined {
     if (this.#pending.size === 0) return undefined;
     const waits = new Set<Promise<unknown>>();
@@ -134,7 +134,7 @@ export class Removals {
     return waits.size === 0 ? undefined : Promise.all(waits);
   }
 
-  /** Resolves when no object waits to be deleted. Effects may still run. */
+  /** Resolves when no deletions are pending. Effects may still be running. */
   async allDeleted(): Promise<void> {
     while (this.#round !== undefined) await this.#round;
   }
@@ -151,7 +151,7 @@ export class Removals {
     throwAll("remove", errors);
   }
 
-  /** Deletes the objects in the next round. Resolves with the errors; the list is empty when all objects are gone. */
+  /** Queues the objects for the next deletion round and resolves with any errors. */
   async #delete(objects: readonly KernelObject[]): Promise<unknown[]> {
     if (objects.length === 0) return [];
     const errors: unknown[] = [];
@@ -177,7 +177,7 @@ export class Removals {
   }
 
   async #runRounds(): Promise<void> {
-    // Objects that are removed in the same turn of the event loop come into one round.
+    // Batch all removals from the same event loop iteration into one round.
     await new Promise<void>((resolve) => setImmediate(resolve));
     while (this.#queue.length > 0) {
       const round = this.#queue.sort(
@@ -221,8 +221,9 @@ export class Removals {
 }
 
 /**
- * True when a namespace must stay because `refused` could not be removed from it. A link that was moved into the
- * namespace would be deleted with it. In a namespace that a container runtime made, weft would not find the object again.
+ * Whether a namespace must be kept because `refused` could not be removed from it. Deleting the namespace
+ * would destroy a link that was moved into it. If a container runtime created the namespace, weft would lose
+ * track of the object.
  */
 function keeps(refused: KernelObject, namespace: KernelObject): boolean {
   if (namespace.kind !== "netns" || refused.kind === "file") return false;

@@ -1,6 +1,6 @@
-// The system calls of the default seccomp profile (syscalls(2)). Anything that is not listed is denied, so a new kernel feature stays
-// closed until someone adds it here. Keyrings, io_uring and userfaultfd are left out on purpose. The OCI runtime skips names that an
-// architecture lacks.
+// The allowlist for the default seccomp profile (syscalls(2)). Everything else is denied, so new kernel
+// features stay blocked until they are added here. Keyrings, io_uring and userfaultfd are deliberately
+// omitted. The OCI runtime ignores names that do not exist on the architecture.
 
 const bySubject = {
   files: `open openat openat2 creat close close_range dup dup2 dup3 fcntl flock ioctl lseek read readv pread64
@@ -70,7 +70,7 @@ const byCapability: Readonly<Record<string, string>> = {
   SYSLOG: "syslog",
 };
 
-/** Returns the system calls that a container may make with any arguments. `capabilities` are names without `CAP_`. */
+/** Returns the system calls allowed with any arguments. Capability names omit the `CAP_` prefix. */
 export function allowedSyscalls(capabilities: readonly string[]): readonly string[] {
   const lists = [...Object.values(bySubject), ...capabilities.flatMap((name) => byCapability[name] ?? [])];
   return [...new Set(lists.flatMap((list) => list.split(/\s+/)))];

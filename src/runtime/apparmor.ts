@@ -1,5 +1,5 @@
-// AppArmor is a second line of defense. It keeps a container from mounting, from changing kernel settings, and from tracing or signaling
-// the host's processes, even if a runtime bug has left one of those open.
+// AppArmor is a second line of defense. It keeps a container from mounting, from changing kernel settings,
+// and from tracing or signaling the host's processes, even if a runtime bug has left one of those open.
 
 import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
@@ -44,10 +44,13 @@ export function appArmorState(): { readonly isEnabled: boolean; readonly parser:
   };
 }
 
-/** Each process replaces the profile once, because an earlier version of weft may have loaded it. */
+/** The profile is reloaded once per process, in case an older version of weft loaded it. */
 let isCurrent = false;
 
-/** Returns a container's AppArmor profile, if any, and loads the default one when needed. Throws INVALID_OPTION and LAUNCH. */
+/**
+ * Returns a container's AppArmor profile, if any, and loads the default one when needed. Throws
+ * INVALID_OPTION and LAUNCH.
+ */
 export async function prepareAppArmor({ appArmor, privileged }: ContainerInit): Promise<string | undefined> {
   const { isEnabled, parser } = appArmorState();
   const name = appArmor ?? (privileged === true || parser === undefined ? "unconfined" : profileName);

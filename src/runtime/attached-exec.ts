@@ -18,32 +18,32 @@ import type { ExecCall } from "./exec-process.ts";
 import { groupsBelow, hangUp, signalGroups } from "./hang-up.ts";
 import { PolledFile, writerOf } from "./open-file.ts";
 
-/** An additional process in a container on this host. */
+/** An exec process in a local container. */
 export interface ExecProcess extends AttachedProcess {
-  /** Returns its PID on the host. Undefined before it starts, and possibly once its exit code is available. */
+  /** Returns the host PID. Undefined before the process starts, and possibly after it exits. */
   pid(): Promise<number | undefined>;
-  /** Releases the daemon's resources for it and discards unread output. */
+  /** Releases the daemon's resources for the process and discards unread output. */
   close(): Promise<void>;
 }
 
-/** The OCI runtime's process, and the streams by which it passes on those of the program. */
+/** The OCI runtime process and the streams through which it relays the exec process's stdio. */
 type Runtime = Pick<AttachedProcess, "input" | "output" | "resize"> & { readonly child: ChildProcess };
 
-/** A terminal hands over at most so many bytes at once (N_TTY_BUF_SIZE in Linux's drivers/tty/n_tty.c). */
+/** Maximum bytes per terminal read or write (N_TTY_BUF_SIZE in Linux's drivers/tty/n_tty.c). */
 const terminalBytes = 4096;
-/** How long the OCI runtime may take to start a program whose client has gone, in ms. */
+/** How long to wait for an exec process to start, so it can be stopped after its client disconnects. */
 const startMs = 5000;
 
 /**
- * Starts a program in a container for a client of the daemon. It gets a terminal if `terminal` is given. The exit status is 125 to
- * 127 if it cannot start, and the OCI runtime has written the reason to the output then. Throws KernelError.
+ * Starts an exec process for an API client, with a TTY if `terminal` is set. If the process cannot start, the
+ * exit code is 125 to 127 and the OCI runtime writes the reason to the output. Throws KernelError.
  */
 export function execAttached(
   { program, args, id, process }: ExecCall,
   terminal: TerminalSize | undefined,
   clock: Clock = systemClock,
 ): ExecProcess {
-  // Without this, the program could ask for the size before the runtime has copied it.
+  // Set the size up front, or the process could query it before the runtime has propagated it.
   const consoleSize = terminal && { height: terminal.rows, width: terminal.columns };
   const processFile = new UnnamedFile(JSON.stringify({ ...process, consoleSize }));
   const log = new UnnamedFile("");
@@ -68,11 +68,11 @@ export function execAttached(
   const status = statusOf(child)
     .then((number) => startFailureIn(log.text()) ?? number)
     .finally(closeFiles);
-  status.catch(() => {}); // a client that has left does not ask for it
+  status.catch(() => {}); // a disconnected client never awaits this
   return {
     ...streams,
     exitStatus: () => status,
-    kill: (signal) => void (signalGroups(groups(), signal) || child.kill(signal)), // until the program runs, the runtime keeps it
+    kill: (signal) => void (signalGroups(groups(), signal) || child.kill(signal)), // the runtime queues it until startup
     leave: () => endProgram(child, groups, clock).finally(() => streams.input.destroy()),
     pid: async () => pidIn(pidFile),
     async close() {
@@ -84,12 +84,12 @@ export function execAttached(
 
 function withPipes(program: string, words: readonly string[]): Runtime {
   const child = spawn(program, words, { cwd: "/", detached: true });
-  // At once, because Node drops the output of an ended child that nobody reads.
+  // Start reading immediately, because Node discards unread output when a child exits.
   const output = mergedOutput(child.stdout, child.stderr);
   return { child, input: child.stdin, output: () => output, resize: () => {} };
 }
 
-/** The runtime gives the program a terminal inside the container, and copies between that and its own. */
+/** The runtime allocates a TTY inside the container and relays between it and the PTY opened here. */
 function withTerminal(program: string, words: readonly string[], size: TerminalSize, clock: Clock): Runtime {
   const { master, slave } = openPseudoTerminal(size);
   const file = new PolledFile(master, clock);
@@ -104,7 +104,7 @@ function withTerminal(program: string, words: readonly string[], size: TerminalS
   }
   return {
     child,
-    input: writerOf(file, terminalBytes, () => {}), // the input of a terminal has no end
+    input: writerOf(file, terminalBytes, () => {}), // terminal input cannot be closed
     async *output() {
       try {
         for (;;) {
@@ -130,19 +130,22 @@ async function statusOf(child: ChildProcess): Promise<number> {
   return child.exitCode ?? 128 + constants.signals[child.signalCode ?? "SIGKILL"];
 }
 
-/** Returns the program's process group. The group can outlive its first process, and the runtime waits for all that hold the output. */
+/**
+ * Returns the exec process's process group. The group can outlive its leader, and the runtime waits for every
+ * process that holds the output open.
+ */
 function groupsOf(runtime: ChildProcess, pidFile: string): readonly number[] {
   const led = groupsBelow(runtime.pid);
   const pid = pidIn(pidFile);
   if (led.length > 0 || pid === undefined) return led;
-  return existsSync(`/proc/${pid}`) ? [] : [pid]; // another process may have got the number
+  return existsSync(`/proc/${pid}`) ? [] : [pid]; // the PID may have been reused
 }
 
 function pidIn(file: string): number | undefined {
   return existsSync(file) ? Number(readFileSync(file, "latin1")) : undefined;
 }
 
-/** Ends the program, and then the runtime. SIGKILL for the runtime alone would leave the program in the container. */
+/** Stops the exec process, then the runtime. Killing only the runtime would leave the process running. */
 async function endProgram(
   runtime: ChildProcess,
   groups: () => readonly number[],
@@ -153,7 +156,8 @@ async function endProgram(
   await waitUntil(clock, { withinMs: startMs, everyMs: 100 }, () => hasEnded() || groups().length > 0);
   if (hasEnded()) return;
   await hangUp(groups(), clock);
-  // The runtime has to reap the program. But it also waits for every other process that holds the program's output.
+  // Give the runtime time to reap the process, but not indefinitely: it also waits for any other process that
+  // holds the output open.
   await waitUntil(clock, { withinMs: 1000, everyMs: 50 }, hasEnded);
   runtime.kill("SIGKILL");
 }

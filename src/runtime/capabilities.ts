@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { WeftError } from "../core/index.ts";
 import type { CapabilityInit } from "./container-init.ts";
 
-/** The names of all capabilities; the index is the capability's number (include/uapi/linux/capability.h). */
+/** All capability names, indexed by capability number (include/uapi/linux/capability.h). */
 export const capabilityNames: readonly string[] = split(`
   CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP LINUX_IMMUTABLE
   NET_BIND_SERVICE NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER SYS_MODULE SYS_RAWIO SYS_CHROOT
@@ -10,23 +10,20 @@ export const capabilityNames: readonly string[] = split(`
   AUDIT_WRITE AUDIT_CONTROL SETFCAP MAC_OVERRIDE MAC_ADMIN SYSLOG WAKE_ALARM BLOCK_SUSPEND AUDIT_READ
   PERFMON BPF CHECKPOINT_RESTORE`);
 
-/**
- * The default capabilities of a command. Docker has the same set (docs.docker.com, "Runtime privilege and Linux
- * capabilities").
- */
+/** Matches Docker's defaults (docs.docker.com, "Runtime privilege and Linux capabilities"). */
 export const defaultCapabilities: readonly string[] = split(`
   AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP SETGID
   SETPCAP SETUID SYS_CHROOT`);
 
 /**
- * Returns a command's capabilities, as names without `CAP_`. Docker combines the lists in the same way (moby:
+ * Computes a container's capabilities, without the `CAP_` prefix. The lists are combined as in Docker (moby:
  * daemon/pkg/oci/caps/utils.go, TweakCapabilities):
- * - `ALL` in `add` gives every capability except those in `drop`.
+ * - `ALL` in `add` grants every capability except those in `drop`.
  * - `ALL` in `drop` leaves only those in `add`.
- * - Otherwise the default set loses those in `drop` and gains those in `add`. A name in both lists is added.
+ * - Otherwise, `drop` is removed from the defaults and then `add` is added.
  *
- * `own` are the capabilities that this process can pass on. A default capability that is not among them is left out.
- * Throws INVALID_CAPABILITY for an unknown name, and for a name in `add` that is not in `own`.
+ * The result is limited to `own`, the capabilities that this process can grant. Throws INVALID_CAPABILITY if
+ * a name is unknown or if `add` requests one outside `own`.
  */
 export function capabilitiesOf(
   { add = [], drop = [] }: CapabilityInit,
@@ -46,7 +43,7 @@ export function capabilitiesOf(
   return own.filter((name) => base.includes(name) || added.includes(name));
 }
 
-/** Returns the capabilities that this process can pass on: its bounding set (capabilities(7)). */
+/** Returns the capabilities that this process can grant, i.e. its bounding set (capabilities(7)). */
 export function ownCapabilities(): readonly string[] {
   const hex = /^CapBnd:\s*([0-9a-f]+)$/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1] ?? "0";
   const bits = BigInt(`0x${hex}`);

@@ -6,10 +6,7 @@ const cgroupFolder = "/sys/fs/cgroup";
 const advice =
   "mount the cgroups with `mount -t cgroup2 cgroup2 /sys/fs/cgroup`, or run weft where they are writable";
 
-/**
- * Returns why the OCI runtime cannot create cgroups, with advice. Returns undefined when it can. Without cgroups, the
- * runtime starts no container.
- */
+/** Diagnoses cgroup problems that would stop the OCI runtime from starting containers, if any. */
 export function cgroupProblem({
   runtime,
 }: Programs): { readonly Found: string; readonly Advice: string } | undefined {
@@ -25,7 +22,7 @@ export function cgroupProblem({
   };
 }
 
-/** Returns the cgroup hierarchies that are mounted in `folder`, as with cgroup version 1. */
+/** Returns the cgroup v1 hierarchies mounted in `folder`. */
 function hierarchiesIn(folder: string): readonly string[] {
   const mounts = readFileSync("/proc/self/mountinfo", "utf8");
   const names = existsSync(folder) ? readdirSync(folder) : [];
@@ -37,6 +34,6 @@ function isWritable(path: string): boolean {
     accessSync(path, constants.W_OK); // also fails for root on a read-only mount
     return true;
   } catch {
-    return false; // the refusal is the answer
+    return false;
   }
 }

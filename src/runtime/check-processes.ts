@@ -1,6 +1,6 @@
-// Finds and kills the processes of one health check. They share the container's cgroup, and orphans are adopted by its
-// PID 1, so they are recognized by their session or by an inherited environment variable. A process that sheds both
-// is an ordinary process of the container, within its limits.
+// Finds and kills the processes of one health check. They share the container's cgroup and orphans are
+// reparented to its PID 1, so they are identified by session ID or an inherited environment variable. A
+// process that escapes both is treated as an ordinary container process, subject to the container's limits.
 
 import { randomUUID } from "node:crypto";
 import { createReadStream, readdirSync } from "node:fs";
@@ -12,8 +12,9 @@ import { sendSignal } from "./hang-up.ts";
 const maxEnvironBytes = 64 * 1024;
 const roundMs = 100;
 /**
- * Many PID 1s never reap, so leaves are killed first and reaped by their parents. A shell loop keeps replacing its
- * child, but on SIGINT it reaps the child and exits. The last step may leave zombies.
+ * Many init processes never reap orphans, so leaf processes are killed first and reaped by their parents. A
+ * shell loop keeps respawning its child, but on SIGINT it reaps the child and exits. The last step may leave
+ * zombies.
  */
 const killSteps = [
   { rounds: 8, signal: "SIGKILL", leavesOnly: true },
@@ -21,7 +22,7 @@ const killSteps = [
   { rounds: 3, signal: "SIGKILL", leavesOnly: false },
 ] as const;
 
-/** The processes of one health check. Create it before the check starts. All PIDs are the host's. */
+/** Tracks the processes of one health check by host PID. Create it before the check starts. */
 export class CheckProcesses {
   /** The `NAME=value` entry to add to the check's environment. */
   readonly marker = `WEFT_HEALTH_CHECK=${randomUUID()}`;

@@ -5,24 +5,24 @@ import type { Clock, OutputPiece } from "../core/index.ts";
 import { sys } from "../kernel/index.ts";
 import { blockingFile, type OpenFile, PolledFile, writerOf } from "./open-file.ts";
 
-/** First byte of a conmon message that carries error output (conmon: src/utils.h, STDERR_PIPE). */
+/** Prefix byte of a conmon message that carries stderr (conmon: src/utils.h, STDERR_PIPE). */
 const stderrMark = 3;
-/** Bytes per message to conmon, which cuts messages of more than 32 KiB (conmon: src/config.h, CONN_SOCK_BUF_SIZE). */
+/** Maximum stdin message size. conmon truncates at 32 KiB (src/config.h, CONN_SOCK_BUF_SIZE). */
 const longestInput = 8192;
-/** Room for a message from conmon: up to 8 KiB of output (src/config.h, STDIO_BUF_SIZE) after the first byte. */
+/** Fits a conmon message: a prefix byte plus up to 8 KiB of output (src/config.h, STDIO_BUF_SIZE). */
 const longestMessage = 2 * longestInput;
 
-/** The input and output of a running command, through the socket of its monitor. Earlier output is not delivered. */
+/** A running container's stdio, via conmon's attach socket. Earlier output is not replayed. */
 export class CommandStreams {
   readonly #fd: number;
   readonly #file: OpenFile;
   #isClosed = false;
-  /** The command's standard input. Ending this stream ends the input, unless the container keeps it open. */
+  /** The container's stdin. Ending this stream closes stdin unless it is configured to stay open. */
   readonly input: Writable;
 
   /**
-   * Connects to a monitor's socket. A daemon gives its clock, so that no thread waits for the command. Throws KernelError with ENOENT
-   * or ECONNREFUSED when the command has ended.
+   * Connects to conmon's attach socket. The daemon passes a clock to use polling instead of blocking a
+   * thread. Throws KernelError (ENOENT or ECONNREFUSED) if the container has exited.
    */
   constructor(socketPath: string, clock?: Clock) {
     this.#fd = connectTo(socketPath, clock === undefined ? 0 : sys.SOCK_NONBLOCK);
@@ -30,11 +30,11 @@ export class CommandStreams {
     this.input = writerOf(this.#file, longestInput, () => this.#shutDown(sys.SHUT_WR));
   }
 
-  /** Yields the command's output until the command ends or {@link leave} is called. Can be iterated only once. */
+  /** Yields output until the container exits or {@link leave} is called. Can be iterated only once. */
   async *output(): AsyncGenerator<OutputPiece> {
     try {
       for (;;) {
-        // A Node stream would join waiting messages, but each message has its own first byte.
+        // A Node stream would concatenate queued messages, but each one has its own prefix byte.
         const message = Buffer.allocUnsafe(longestMessage);
         const bytesRead = await this.#file.read(message);
         if (bytesRead === 0) return;
@@ -44,7 +44,7 @@ export class CommandStreams {
         };
       }
     } catch (error) {
-      // ECONNRESET: the command has ended.
+      // ECONNRESET means that the container has exited.
       if (!(error instanceof Error && "code" in error && error.code === "ECONNRESET")) throw error;
     } finally {
       this.#isClosed = true;
@@ -52,32 +52,32 @@ export class CommandStreams {
     }
   }
 
-  /** Closes the connection. The command continues to run. */
+  /** Detaches from the container, which keeps running. */
   leave(): void {
     this.#shutDown(sys.SHUT_RDWR);
   }
 
   #shutDown(how: number): void {
     try {
-      if (!this.#isClosed) sys.shutdown(this.#fd, how); // another file may have the number now
+      if (!this.#isClosed) sys.shutdown(this.#fd, how); // the fd may have been reused
     } catch {
-      // The command has ended.
+      // The container has exited.
     }
   }
 }
 
-/** Ends the input of a command that has no client, through its monitor's socket. Throws KernelError. */
+/** Closes the stdin of a container with no attached client, via conmon's socket. Throws KernelError. */
 export function endInput(socketPath: string): void {
   sys.close(connectTo(socketPath));
 }
 
-/** Sets the size of a command's terminal in characters, through its monitor's control FIFO (conmon: src/ctrl.c). */
+/** Resizes a container's terminal through conmon's control FIFO (conmon: src/ctrl.c). */
 export function resizeTerminal(controlPath: string, columns: number, rows: number): void {
-  // Opened only for writing, the FIFO would block for ever once the monitor has ended.
+  // Opening the FIFO write-only would block forever if conmon has exited.
   writeFileSync(controlPath, `1 ${rows} ${columns}\n`, { flag: "r+" });
 }
 
-/** Connects through a descriptor of the folder, because a socket address has room for only 107 bytes of path. */
+/** Connects via a directory descriptor, because Unix socket paths are limited to 107 bytes. */
 function connectTo(path: string, flags = 0): number {
   const folder = sys.open(dirname(path), sys.O_PATH);
   const fd = sys.socket(sys.AF_UNIX, sys.SOCK_SEQPACKET | flags, 0);

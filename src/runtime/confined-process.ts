@@ -1,6 +1,6 @@
-// Runs one of the host's own binaries on untrusted input. The OCI runtime gives it a root file system that holds only the paths it
-// needs, so a path traversal bug has nothing else to write to. Its own PID namespace hides /proc/PID/root of the host's processes, and
-// the device cgroup makes device files useless.
+// Runs one of the host's own binaries on untrusted input. The OCI runtime gives it a root file system that
+// holds only the paths it needs, so a path traversal bug has nothing else to write to. Its own PID namespace
+// hides /proc/PID/root of the host's processes, and the device cgroup makes device files useless.
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
@@ -10,35 +10,38 @@ import { capabilitiesOf } from "./capabilities.ts";
 import { bind, deviceRules, readOnlyOptions, tmpfs } from "./oci-config.ts";
 import { findRuntime } from "./programs.ts";
 
-/** What a confined process runs and may use. All paths are absolute. */
+/** The command to confine and the resources it may access. All paths must be absolute. */
 export interface Confinement {
   readonly binary: string;
   readonly args: readonly string[];
   readonly environment: NodeJS.ProcessEnv;
-  /** In addition to the system directories. Paths that do not exist are skipped. */
+  /** Read-only paths in addition to the system directories. Missing paths are skipped. */
   readonly readable: readonly string[];
   readonly writable: readonly string[];
-  /** A file that the process can read at {@link confinedInput}. With one, it has no network. */
+  /** A file to mount at {@link confinedInput}. If set, the process has no network access. */
   readonly inputFile?: string | undefined;
-  /** Names without `CAP_`. */
+  /** Capability names without the `CAP_` prefix. */
   readonly capabilities: readonly string[];
 }
 
 /** Where a confined process finds its input file. */
 export const confinedInput = "/input";
 
-/** resolv.conf is often a link into /run. */
+/** resolv.conf is listed separately because it is often a symlink into /run. */
 const systemPaths = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", "/etc/resolv.conf"];
 const maxHeapBytes = 2 * 1024 ** 3;
 const killRetryMs = 10;
 
-/** A process in a minimal container . */
+/** A host binary running in a minimal container. */
 export class ConfinedProcess {
   /** The OCI runtime. It relays the standard streams and the exit code, which is 128 + n for signal n. */
   readonly runtime: ChildProcessWithoutNullStreams;
   readonly #pidFile: string;
 
-  /** `bundle` is a new directory that the caller removes afterwards. Throws RUNTIME_MISSING and INVALID_CAPABILITY. */
+  /**
+   * `bundle` is a new directory that the caller removes afterwards. Throws RUNTIME_MISSING and
+   * INVALID_CAPABILITY.
+   */
   constructor(confinement: Confinement, bundle: string) {
     const id = newId(systemRandom);
     this.#pidFile = join(bundle, "pid");
@@ -62,7 +65,10 @@ export class ConfinedProcess {
     return existsSync(this.#pidFile) ? Number(readFileSync(this.#pidFile, "utf8")) || undefined : undefined;
   }
 
-  /** Kills the process and its children as soon as it has started. Killing the runtime instead would leak the container. */
+  /**
+   * Kills the process and its children as soon as it has started. Killing the runtime instead would leak the
+   * container.
+   */
   kill(): void {
     const { pid, runtime } = this;
     if (runtime.exitCode !== null || runtime.signalCode !== null) return;

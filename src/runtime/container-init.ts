@@ -1,26 +1,29 @@
 import type { Sandbox, SandboxRecord } from "../cnm/index.ts";
 import type { Id } from "../core/index.ts";
 
-/** A mount in the command's file system: a file or folder of the host, a volume, or a new tmpfs. */
+/** A container mount: a bind mount, a volume or a tmpfs. */
 export type MountInit =
   | {
       readonly type: "bind";
-      /** Absolute path of a file or folder on the host. What the command writes there reaches the host. */
+      /** Absolute path of a host file or directory. The container's writes are visible on the host. */
       readonly source: string;
       readonly target: string;
       readonly readOnly?: boolean;
-      /** Create a folder on the host when `source` does not exist. */
+      /** Create `source` as a directory if it does not exist. */
       readonly createSource?: boolean;
-      /** Whether later mounts below it reach the other side (mount_namespaces(7)), such as `rslave`; `rprivate` when not given. */
+      /** Mount propagation mode, such as `rslave` (mount_namespaces(7)). Default: `rprivate`. */
       readonly propagation?: string | undefined;
     }
   | {
       readonly type: "volume";
-      /** A folder of the host that is alone in its parent. When not given, the volume is a new folder that ends with the container. */
+      /**
+       * A host directory, which must be the only entry in its parent. If omitted, an anonymous volume is
+       * created and removed with the container.
+       */
       readonly source?: string | undefined;
       readonly target: string;
       readonly readOnly?: boolean;
-      /** Do not fill an empty volume with the files at `target`. */
+      /** Do not populate an empty volume with the image's files at `target`. */
       readonly noCopy?: boolean;
     }
   | {
@@ -30,61 +33,61 @@ export type MountInit =
       readonly options?: readonly string[];
     };
 
-/** A device of the host that a command may use, or a folder with devices. */
+/** A host device, or a directory of devices, to expose to the container. */
 export interface DeviceInit {
   readonly source: string;
   readonly target: string;
-  /** Some of the letters r for read, w for write and m for mknod. */
+  /** Any combination of r (read), w (write) and m (mknod). */
   readonly access: string;
 }
 
-/** Resource limits for a command and all processes that it starts. A missing field means no limit. */
+/** Resource limits for the whole container. An omitted field means no limit. */
 export interface LimitsInit {
   readonly memoryBytes?: number;
-  /** Number of processors, also fractional: 1.5. */
+  /** Number of CPUs. May be fractional, e.g. 1.5. */
   readonly cpus?: number;
   readonly processes?: number;
 }
 
-/** A limit of setrlimit(2). The name has no RLIMIT_ prefix: `nofile`. */
+/** A setrlimit(2) limit. The name omits the RLIMIT_ prefix, e.g. `nofile`. */
 export interface UlimitInit {
   readonly name: string;
   readonly soft: number;
   readonly hard: number;
 }
 
-/** Changes to the default capabilities. Names with or without `CAP_`, in any case, or `ALL`. */
+/** Changes to the default capabilities. Accepts `ALL` or case-insensitive names, `CAP_` optional. */
 export interface CapabilityInit {
   readonly add?: readonly string[];
   readonly drop?: readonly string[];
 }
 
-/** Whose namespaces a sandbox has. Default: a network namespace of its own, and the host's user namespace. */
+/** The namespaces a sandbox uses. Default: its own network namespace and the host user namespace. */
 export type SandboxNamespaces = Partial<Pick<SandboxRecord, "hostNetns" | "externalNetns" | "userNamespace">>;
 
-/** The configuration of a container: a command, its sandbox and its restrictions. */
+/** A container's configuration: its command, network sandbox and restrictions. */
 export interface ContainerInit {
-  /** The container's id; random when not given. */
+  /** The container ID. Default: randomly generated. */
   readonly id?: Id;
-  /** Provides the network, the host name, and the files hosts, resolv.conf and hostname. */
+  /** Provides the network namespace, the hostname, and the hosts, resolv.conf and hostname files. */
   readonly sandbox: Pick<Sandbox, "key" | "files"> & {
     info(): Pick<SandboxRecord, "containerId" | "hostname" | "domainName"> & SandboxNamespaces;
   };
-  /** The program and its arguments. A program name without a slash is searched in the PATH of `environment`. */
+  /** The executable and its arguments. A name without a slash is looked up in the container's PATH. */
   readonly command: readonly string[];
-  /** Adds variables, or overrides PATH, HOSTNAME, HOME and TERM. weft's own environment is not passed on. */
+  /** Extra variables, or overrides for PATH, HOSTNAME, HOME and TERM. Nothing is inherited from weft. */
   readonly environment?: Readonly<Record<string, string>>;
   /**
-   * `NAME|UID[:GROUP|GID]`; root when not given. Names are looked up in the command's own /etc/passwd and /etc/group.
-   * Without a group, the user is a member of all its groups.
+   * `NAME|UID[:GROUP|GID]`, resolved against the container's /etc/passwd and /etc/group. If no group is
+   * given, the user also gets its supplementary groups. Default: root.
    */
   readonly user?: string;
   /**
-   * The working directory; `/` when not given. Without `rootfs` the command sees the host's files in this folder. This
-   * holds even within /tmp and /run, where the command otherwise has its own files.
+   * The working directory. Default: `/`. Without `rootfs`, the host's files are visible in this directory,
+   * even if it is under /tmp or /run, which are otherwise private to the container.
    */
   readonly cwd?: string;
-  /** The command's `/` is a private copy of this folder, or of an image's layers, the top one first. Default: the host's `/`. */
+  /** Base of the copy-on-write root: a directory, or image layers (top first). Default: the host's `/`. */
   readonly rootfs?: string | readonly string[];
   readonly readOnly?: boolean;
   readonly mounts?: readonly MountInit[];
@@ -92,23 +95,26 @@ export interface ContainerInit {
   readonly limits?: LimitsInit;
   readonly ulimits?: readonly UlimitInit[];
   readonly capabilities?: CapabilityInit;
-  /** Gives all capabilities of weft and the host's devices. Allows all system calls unless `seccomp` is set. */
+  /** Grants all of weft's capabilities, all host devices and, unless `seccomp` is set, all syscalls. */
   readonly privileged?: boolean;
-  /** The command and its child processes cannot gain rights through set-uid programs. */
+  /** Prevents the container's processes from gaining privileges through setuid binaries. */
   readonly noNewPrivileges?: boolean;
-  /** "unconfined", or a filter as JSON in Docker's or the OCI's format; weft's default filter when not given. */
+  /** "unconfined", or a JSON seccomp profile in Docker or OCI format. Default: weft's own profile. */
   readonly seccomp?: string;
-  /** "unconfined", or the name of a loaded AppArmor profile. Default: weft's own profile, if the host enforces AppArmor. */
+  /**
+   * "unconfined", or the name of a loaded AppArmor profile. Default: weft's own profile, if the host enforces
+   * AppArmor.
+   */
   readonly appArmor?: string;
-  /** Run a small init as process 1. It forwards signals to the command and reaps orphaned processes. */
+  /** Run a minimal init as PID 1 to forward signals and reap orphaned processes. */
   readonly init?: boolean;
-  /** Connect the command to a terminal instead of three separate streams. */
+  /** Allocate a TTY instead of separate stdin, stdout and stderr streams. */
   readonly terminal?: boolean;
   /**
-   * The source of the command's standard input:
+   * The source of the container's stdin:
    * - "none": no input.
-   * - "attached": the attached clients. The input ends when one of them ends it.
-   * - "kept": the attached clients, but the input never ends, so clients can attach and leave.
+   * - "attached": attached clients. Stdin closes when any client closes it.
+   * - "kept": attached clients, but stdin stays open so that they can detach and reattach.
    */
   readonly input?: "none" | "attached" | "kept";
   /** Size in bytes at which the log is rotated. Default: no limit. */

@@ -2,11 +2,11 @@ import { readFileSync } from "node:fs";
 import { WeftError } from "../core/index.ts";
 import { readUntrustedFile } from "./untrusted-file.ts";
 
-/** A user and its groups, as found in the user files. */
+/** A user and its groups, resolved from /etc/passwd and /etc/group. */
 export interface FoundUser {
   readonly uid: number;
   readonly gid: number;
-  /** Supplementary groups, first `gid`. Otherwise a set-gid program could shed that group (CVE-2022-36109). */
+  /** Supplementary groups. Starts with `gid` so a setgid binary cannot drop that group (CVE-2022-36109). */
   readonly groups: readonly number[];
   readonly home: string;
 }
@@ -18,8 +18,9 @@ export interface UserFiles {
 }
 
 /**
- * Reads /etc/passwd and /etc/group below `root`; see {@link readUntrustedFile}. Throws INVALID_COMMAND for anything but a regular file
- * of up to 1 MiB. The OCI runtime reads these files too, and would wait for ever on a FIFO.
+ * Reads /etc/passwd and /etc/group under `root` with {@link readUntrustedFile}. Throws INVALID_COMMAND for
+ * anything but a regular file of up to 1 MiB, because the OCI runtime also reads these files and would hang
+ * on a FIFO.
  */
 export function readUserFiles(root: string): UserFiles {
   const read = (path: string) => {
@@ -33,15 +34,14 @@ export function readUserFiles(root: string): UserFiles {
   return { passwd: read("etc/passwd"), group: read("etc/group") };
 }
 
-/** The highest user or group id that Docker accepts (moby/sys: user/user.go, maxID). */
+/** The highest UID or GID that Docker accepts (moby/sys: user/user.go, maxID). */
 const highestId = 2 ** 31 - 1;
-/** runc compares each group with every line of /etc/group. */
+/** Capped because runc compares each group against every line of /etc/group. */
 const maxGroups = 256;
 
 /**
- * Looks up `NAME|UID[:GROUP|GID]` by Docker's rules (moby/sys: user/user.go, GetExecUser). A numeric user needs no
- * entry in the files; without an entry its group is 0. When a group is given, the user is in no other group. Throws
- * INVALID_COMMAND.
+ * Resolves `NAME|UID[:GROUP|GID]` using Docker's rules (moby/sys: user/user.go, GetExecUser). A numeric user
+ * without a passwd entry gets GID 0. An explicit group replaces all other groups. Throws INVALID_COMMAND.
  */
 export function findUser(text: string, files: UserFiles): FoundUser {
   const [userText = "", groupText = ""] = text.split(":");
@@ -53,7 +53,8 @@ export function findUser(text: string, files: UserFiles): FoundUser {
   const home = entry?.[5] || "/";
   const gid = groupText === "" ? (idOf(entry?.[3] ?? "0") ?? 0) : findGroup(groupText, files);
   const others = groupText === "" && entry?.[0] !== undefined ? groupsOf(entry[0], files) : [];
-  // runc before 1.3 looks up supplementary groups again, by name too, so an entry such as `1000:x:0:` would grant group 0.
+  // runc before 1.3 looks up supplementary groups again, by name too, so an entry such as `1000:x:0:` would
+  // grant group 0.
   const misleading = new Set(entriesOf(files.group).flatMap(([name, , id]) => (name === id ? [] : name)));
   const groups = [...new Set([gid, ...others])]
     .slice(0, maxGroups)
@@ -61,7 +62,7 @@ export function findUser(text: string, files: UserFiles): FoundUser {
   return { uid, gid, groups, home };
 }
 
-/** Throws INVALID_COMMAND if the runtime, which reads /etc/group in its own way, has given a created container any other group. */
+/** Throws INVALID_COMMAND if the runtime's own parsing of /etc/group granted an unexpected group. */
 export function checkGroups({ groups }: FoundUser, pid: number): void {
   let status: string;
   try {
@@ -80,7 +81,10 @@ export function checkGroups({ groups }: FoundUser, pid: number): void {
     );
 }
 
-/** Digits are always an ID and never a name. Otherwise an image could map `--user 1000` to root (CVE-2016-3697). */
+/**
+ * Digits are always an ID and never a name. Otherwise an image could map `--user 1000` to root
+ * (CVE-2016-3697).
+ */
 function isEntryFor(wanted: string): (entry: readonly string[]) => boolean {
   const id = idOf(wanted);
   return (entry) => (id === undefined ? entry[0] === wanted : entry[2] === String(id));
@@ -93,7 +97,7 @@ function findGroup(wanted: string, { group }: UserFiles): number {
   return gid;
 }
 
-/** Returns the ids of a user's groups. Fields of group(5): name, password, gid, members. */
+/** Returns a user's supplementary GIDs. The group(5) fields are name, password, GID and members. */
 function groupsOf(user: string, { group }: UserFiles): number[] {
   return entriesOf(group)
     .filter(([, , , members = ""]) => members.split(",").includes(user))

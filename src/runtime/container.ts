@@ -3,62 +3,60 @@ import { type ProcessIdentity, processState } from "./process-identity.ts";
 import { harmless, wouldEnd } from "./signal-effect.ts";
 import { parseSignal } from "./signals.ts";
 
-/** Options of {@link Container.end}. */
 export interface EndOptions {
-  /** Time between the first signal and SIGKILL in ms. With Infinity, SIGKILL is never sent. */
+  /** Grace period between the stop signal and SIGKILL. Pass Infinity to never send SIGKILL. */
   readonly graceMs: number;
-  /** The first signal, by name or number; SIGTERM when not given. */
+  /** The stop signal, by name or number. Default: SIGTERM. */
   readonly signal?: string;
-  /** Stops waiting. The call rejects with this signal's reason, and the command gets no further signal. */
+  /** Cancels the wait. The call rejects with the abort reason and sends no more signals. */
   readonly abort?: AbortSignal;
 }
 
-/** A command in a sandbox, running or ready to start, with all processes that it starts. */
+/** A handle to a created or running container. */
 export interface Container {
   readonly id: Id;
-  /** Process 1 of the container. */
+  /** The container's PID 1. */
   readonly process: ProcessIdentity;
   /**
-   * Resolves when the command has ended: with its exit code, with 128 + n for signal n, or with null when the status is
-   * unknown. By then the kernel has ended all other processes of the container.
+   * Resolves with the exit code, 128 + n if killed by signal n, or null if unknown. By then, the kernel has
+   * killed all other processes in the container.
    */
   readonly exited: Promise<number | null>;
-  /** Starts the command. Throws as Launcher.create does; after an error, no process of the container runs. */
+  /** Starts the container. Throws the same errors as `Launcher.create`, leaving no process running. */
   start(): Promise<void>;
   /**
-   * Sends the command a signal, by name or number. Does nothing when the command has ended. Throws INVALID_SIGNAL.
+   * Sends a signal, by name or number. Does nothing if the container has exited. Throws INVALID_SIGNAL.
    *
-   * The kernel discards signals for which process 1 of a PID namespace has no handler: `sleep` in a container ignores
-   * SIGTERM. Therefore this method sends SIGKILL instead of a signal that would end an ordinary process. The exit
-   * status is still that of the requested signal.
+   * The kernel discards signals that PID 1 has no handler for, which is why `sleep` ignores SIGTERM in a
+   * container. If the signal would terminate an ordinary process, this method sends SIGKILL instead, but the
+   * exit code still reflects the requested signal.
    */
   kill(signal: string): Promise<void>;
-  /** Sends `signal`, and SIGKILL when the command still runs after `graceMs`. Resolves with the exit status. */
+  /** Sends `signal`, followed by SIGKILL after `graceMs` if needed. Resolves with the exit code. */
   end(options: EndOptions): Promise<number | null>;
 }
 
-/** The input of {@link OciContainer}; see {@link Container}. */
 interface ContainerParts {
   readonly id: Id;
   readonly process: ProcessIdentity;
   readonly exited: Promise<number | null>;
-  /** Starts the command; undefined when it has already started. */
+  /** Starts the container's process. Undefined if it is already running. */
   readonly begin: (() => Promise<void>) | undefined;
   readonly clock: Pick<Clock, "sleep">;
 }
 
 const SIGKILL = parseSignal("KILL");
 
-/** The longest delay of a Node timer, in ms. A timer with a longer delay would fire at once. */
+/** Node's maximum timer delay. Longer timers fire immediately. */
 const longestMs = 2 ** 31 - 1;
 
-/** A container of the OCI runtime. */
+/** A container managed by the OCI runtime. */
 export class OciContainer implements Container {
   readonly id: Id;
   readonly process: ProcessIdentity;
   readonly exited: Promise<number | null>;
   readonly #startCommand: () => Promise<void>;
-  /** Settles when the command has started or failed to start; undefined before the start. */
+  /** Settles when the container has started or failed to start. Undefined until start() is called. */
   #started: Promise<void> | undefined;
   readonly #clock: Pick<Clock, "sleep">;
   /** The requested signal that was replaced by SIGKILL. */
@@ -92,9 +90,9 @@ export class OciContainer implements Container {
     }
   }
 
-  /** Whether `signal` would end the command if the command were an ordinary process. */
+  /** Whether `signal` would terminate the container's process if it were not PID 1. */
   async #wouldEnd(signal: number): Promise<boolean> {
-    // Before the start, the process runs the runtime's own program, which catches every signal.
+    // Until it is started, the process is still the runtime's init, which catches every signal.
     if (this.#started === undefined) return !harmless.has(signal);
     await this.#started.catch(() => {}); // the caller of start() gets the error
     return wouldEnd(this.process.pid, signal);
@@ -116,7 +114,7 @@ export class OciContainer implements Container {
   async #killAfter(graceMs: number, signal: AbortSignal): Promise<void> {
     const ended = await this.#clock.sleep(Math.min(graceMs, longestMs), signal).then(
       () => false,
-      () => true, // the command has ended, or the caller stopped waiting
+      () => true, // the container exited or the caller aborted
     );
     if (!ended) await this.kill("SIGKILL");
   }

@@ -19,7 +19,7 @@ import { entersUserNamespace } from "./user-namespace.ts";
 type BindInit = Extract<MountInit, { readonly type: "bind" }>;
 type VolumeInit = Extract<MountInit, { readonly type: "volume" }>;
 
-/** Folders of the host with the data and secrets of other engines' containers, and with the logins of `weft login`. Commands see them empty. */
+/** Host directories masked in containers: other engines' data and secrets, and registry credentials. */
 const secretFolders = [
   "/var/lib/docker",
   "/var/lib/containerd",
@@ -29,17 +29,17 @@ const secretFolders = [
   "/root/.config/weft",
 ];
 
-/** What all containers of a launcher share. */
+/** State shared by all of a launcher's containers. */
 interface Shared {
-  /** weft's root folder. Commands see it empty. */
+  /** weft's data directory. It appears empty inside containers. */
   readonly root: string;
-  /** Held while a volume is filled, by its folder. */
+  /** Held while a volume is being populated. Keyed by the volume's directory. */
   readonly volumeLock: KeyedLock;
 }
 
 /**
- * Stacks a container's files, fills its empty volumes, and has the OCI runtime create the container. The command does not
- * start yet. Returns the pid of the container's first process. The stacked files are not mounted on the host afterwards.
+ * Mounts the overlay root, populates empty volumes, and has the OCI runtime create the container without
+ * starting it. Returns the host PID of its init process. The overlay is unmounted from the host afterward.
  */
 export async function createContainer(monitor: MonitorInit, { root, volumeLock }: Shared): Promise<number> {
   const { id, init, folder } = monitor;
@@ -62,7 +62,7 @@ export async function createContainer(monitor: MonitorInit, { root, volumeLock }
     const user = findUser(init.user ?? "", readUserFiles(rootPath));
     const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
     const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices, appArmorProfile };
-    await resolveMounts(rootPath, mountsOf(init, facts)); // fails before a volume is filled through a hostile link
+    await resolveMounts(rootPath, mountsOf(init, facts)); // rejects malicious symlinks before populating volumes
     const mounts: MountInit[] = [];
     for (const mount of init.mounts ?? [])
       mounts.push(mount.type === "volume" ? await prepareVolume(mount, folder, volumeLock) : mount);
@@ -75,7 +75,7 @@ export async function createContainer(monitor: MonitorInit, { root, volumeLock }
   }
 }
 
-/** Returns a volume's mount with its folder. An empty volume has got the files that the container has at its place. */
+/** Resolves a volume's host directory and, if it is empty, populates it from the image. */
 async function prepareVolume(mount: VolumeInit, folder: string, lock: KeyedLock): Promise<VolumeInit> {
   const { target, noCopy = false } = mount;
   const own = join(
@@ -91,7 +91,7 @@ async function prepareVolume(mount: VolumeInit, folder: string, lock: KeyedLock)
       noCopy ? endFilling(source) : fillVolume(join(folder, "root"), target, source),
     );
   } catch (cause) {
-    const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // Node's paths are those of descriptors
+    const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // strip unhelpful /proc/self/fd paths
     throw new WeftError(
       "LAUNCH",
       `cannot fill the volume at ${target} with the files of the image: ${reason}; the option nocopy takes it as it is`,
@@ -116,7 +116,8 @@ async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<numb
 
 async function launchInUserNamespace(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
   const { init, folder } = monitor;
-  // A command without input gets an ended pipe. Through a descriptor of /dev/null, it could change the host's file.
+  // Use a closed pipe as the empty stdin. Given a descriptor for the host's /dev/null, the container could
+  // modify that file.
   const hasNoInput = (init.input ?? "none") === "none" && init.terminal !== true;
   const owner = openOwnerOfNetns(init.sandbox.key);
   try {
@@ -133,7 +134,7 @@ async function launchInUserNamespace(monitor: MonitorInit, facts: ContainerFacts
   }
 }
 
-/** Checks that the source of a bind mount exists, or creates it if `createSource` is set. Throws INVALID_OPTION. */
+/** Checks that a bind source exists, creating it if `createSource` is set. Throws INVALID_OPTION. */
 function ensureSource({ source, createSource = false }: BindInit): void {
   if (existsSync(source)) return;
   if (!createSource)
@@ -141,7 +142,7 @@ function ensureSource({ source, createSource = false }: BindInit): void {
   mkdirSync(source, { recursive: true });
 }
 
-/** Finds a small init program. All candidates are static, so they run in any root. Throws RUNTIME_MISSING. */
+/** Finds an init binary. All candidates are static, so they run in any image. Throws RUNTIME_MISSING. */
 function findInit(): string {
   const found = ["tini-static", "catatonit", "docker-init"]
     .map(findProgram)

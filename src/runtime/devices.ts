@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { WeftError } from "../core/index.ts";
 import type { DeviceInit } from "./container-init.ts";
 
-/** A device file of a container, as the OCI runtime specification has it, and what the container may do with it. */
+/** A device entry in OCI runtime spec format, plus the container's access permissions. */
 export interface FoundDevice {
   readonly path: string;
   readonly type: "c" | "b";
@@ -15,7 +15,7 @@ export interface FoundDevice {
   readonly access: string;
 }
 
-/** Finds a device of the host, or all devices below a folder such as /dev/dri. Throws INVALID_OPTION if there is none. */
+/** Finds a host device, or all devices in a directory like /dev/dri. Throws INVALID_OPTION if none. */
 export function findDevices({ source, target, access }: DeviceInit): readonly FoundDevice[] {
   const isFolder = statSync(source, { throwIfNoEntry: false })?.isDirectory() === true;
   const names = isFolder ? readdirSync(source, { recursive: true, encoding: "utf8" }) : [""];
@@ -27,7 +27,7 @@ export function findDevices({ source, target, access }: DeviceInit): readonly Fo
       {
         path: join(target, name),
         type: found.isBlockDevice() ? "b" : "c",
-        // The bits of dev_t are those of makedev(3).
+        // See makedev(3) for the layout of dev_t.
         major: Number((rdev >> 8n) & 0xfffn),
         minor: Number((rdev & 0xffn) | ((rdev >> 12n) & 0xfff00n)),
         fileMode: Number(mode & 0o777n),

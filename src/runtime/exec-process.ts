@@ -2,18 +2,18 @@ import { ownCapabilities } from "./capabilities.ts";
 import { findUser, readUserFiles } from "./container-user.ts";
 import type { ociConfig } from "./oci-config.ts";
 
-/** An additional program to run in a container. A missing field has the same value as for the container's command. */
+/** Options for an exec process. Omitted fields default to those of the container's main process. */
 export interface ExecInit {
   readonly command: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
   readonly user?: string;
   readonly cwd?: string;
   readonly terminal?: boolean;
-  /** Gives the program all capabilities of weft. */
+  /** Grants the process all of weft's capabilities. */
   readonly privileged?: boolean;
 }
 
-/** How to start a program in a container: run `program args --process FILE id`, where FILE holds `process` as JSON. */
+/** An OCI exec invocation: `program args --process FILE id`, where FILE holds `process` as JSON. */
 export interface ExecCall {
   readonly program: string;
   readonly args: readonly string[];
@@ -22,9 +22,9 @@ export interface ExecCall {
 }
 
 /**
- * Returns the OCI process description of an additional program. `config` is the text of the container's config.json,
- * and `pid` its running command. Throws INVALID_COMMAND for an unknown user, and when the sandbox's user files cannot
- * be read.
+ * Builds the OCI process spec for an exec. `config` is the content of the container's config.json and `pid`
+ * is its main process. Throws INVALID_COMMAND if the user is unknown or /etc/passwd or /etc/group is
+ * unreadable.
  */
 export function execProcess(config: string, pid: number, init: ExecInit): object {
   const { process } = JSON.parse(config) as ReturnType<typeof ociConfig>; // written by the launcher
@@ -35,7 +35,8 @@ export function execProcess(config: string, pid: number, init: ExecInit): object
   const names =
     init.privileged === true ? ownCapabilities().map((name) => `CAP_${name}`) : process.capabilities.bounding;
   const { uid, gid } = user ?? process.user;
-  // The container can rewrite /etc/group at any time, and runc would look up the primary group by name there (see findUser).
+  // The container can rewrite /etc/group at any time, and runc would look up the primary group by name there
+  // (see findUser).
   const additionalGids = (user?.groups ?? process.user.additionalGids).filter((id) => id !== gid);
   const held = uid === 0 ? names : [];
   return {

@@ -3,26 +3,24 @@ import { join } from "node:path";
 import type { Clock } from "../core/index.ts";
 import { type ProcessIdentity, processState } from "./process-identity.ts";
 
-/** Interval between two checks of all processes, in ms. It is at least checkPerProcessMs for each process. */
+/** Minimum polling interval. With many containers, it grows to `checkPerProcessMs` per container. */
 const checkIntervalMs = 1000;
 const checkPerProcessMs = 2;
 
-/** A container whose end is awaited. */
+/** A container being watched for exit. */
 interface Waiting {
   readonly process: ProcessIdentity;
-  /** Kills the container's monitor if it does not report the end. */
+  /** Kills the container's conmon. Called if it fails to report the exit. */
   readonly endMonitor: () => void;
   readonly resolve: (status: number | null) => void;
-  /** Whether the process had already ended at the last check. */
+  /** Whether the process had already exited at the previous poll. */
   hadEnded: boolean;
 }
 
 /**
- * Reports when containers end. When a container ends, its monitor writes the exit status to a file in one folder. The
- * status of a command that signal n ended is 128 + n.
+ * Detects container exits by watching the directory where conmon writes exit codes (128 + n for signal n).
  *
- * A monitor writes no file when it was killed, or when a stopped client blocks it. Therefore the processes are also
- * checked regularly.
+ * conmon writes no file if it was killed or is blocked by a stalled client, so the processes are also polled.
  */
 export class ExitWatch {
   readonly #folder: string;
@@ -36,16 +34,16 @@ export class ExitWatch {
     this.#clock = clock;
   }
 
-  /** Resolves with a container's exit status, or null when it is unknown. Never resolves after {@link close}. */
+  /** Resolves with a container's exit code, or null if unknown. Never resolves after {@link close}. */
   ended(id: string, process: ProcessIdentity, endMonitor: () => void): Promise<number | null> {
     this.#begin();
     return new Promise((resolve) => {
       this.#waiting.set(id, { process, endMonitor, resolve, hadEnded: false });
-      this.#read(id); // the container may have ended already
+      this.#read(id); // it may have exited already
     });
   }
 
-  /** Returns the exit status of a container that has ended, or undefined when its file does not exist. */
+  /** Reads a container's exit code. Returns undefined if the exit file has not been written. */
   statusOf(id: string): number | undefined {
     try {
       const text = readFileSync(join(this.#folder, id), "utf8");
@@ -94,7 +92,7 @@ export class ExitWatch {
     const found = processState(waiting.process);
     if (found.state === "running") return;
     if (!waiting.hadEnded) {
-      waiting.hadEnded = true; // gives the monitor time until the next check to write its file
+      waiting.hadEnded = true; // give conmon until the next poll to write the exit file
       return;
     }
     const status = this.statusOf(id) ?? (found.state === "zombie" ? statusOfWait(found.waitStatus) : null);
@@ -105,7 +103,7 @@ export class ExitWatch {
   }
 }
 
-/** Converts a status of wait(2) to the shell's form: the exit code, or 128 plus the signal's number. */
+/** Converts a wait(2) status to a shell-style exit code, which is 128 + n for signal n. */
 export function statusOfWait(waitStatus: number): number {
   const signal = waitStatus & 0x7f;
   return signal === 0 ? (waitStatus >> 8) & 0xff : 128 + signal;

@@ -1,5 +1,6 @@
-// A volume begins with the files and the owner that the image has at its place. Another container may have the volume already, and can
-// swap any name in it for a symbolic link. So each step names one entry of an open folder, and follows no link.
+// Populates a new volume with the image's files and ownership at the mount target. Another container may
+// already be using the volume and could replace any entry with a symlink, so every operation is relative to
+// an open directory and never follows symlinks.
 
 import { constants, existsSync, rmSync, type Stats, writeFileSync } from "node:fs";
 import * as fs from "node:fs/promises";
@@ -9,13 +10,13 @@ import { isKernelError, sys } from "../kernel/index.ts";
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
 const asFolder = O_RDONLY | O_DIRECTORY | O_NOFOLLOW;
 
-/** A file gets its name only when it is whole. */
+/** Files are copied under this temporary name and renamed once complete. */
 const partialName = "/.weft-partial";
 
 /**
- * Copies the folder `target` of a container's `root` into a volume, if the volume is empty. A mark beside the volume's folder lets the
- * next call complete a copy that has failed. No call replaces a file. Devices, sockets and FIFOs are left out. Throws the errors of the
- * file system.
+ * Copies the `target` directory under a container's `root` into a volume if the volume is empty. A marker
+ * file next to the volume lets the next call resume a failed copy. Never overwrites files, and skips devices,
+ * sockets and FIFOs. Throws file system errors.
  */
 export async function fillVolume(root: string, target: string, volume: string): Promise<void> {
   if (!existsSync(markOf(volume)) && !(await isEmpty(volume))) return;
@@ -29,7 +30,7 @@ export async function fillVolume(root: string, target: string, volume: string): 
   }
 }
 
-/** Leaves a volume as it is from now on, also if a copy has failed. Whatever a container finds there is the user's. */
+/** Removes the marker so that a failed copy is not resumed. The contents now belong to the user. */
 export function endFilling(volume: string): void {
   rmSync(markOf(volume), { force: true });
 }
@@ -70,7 +71,7 @@ function copyFolder(from: Buffer, to: Buffer): Promise<void> {
 
 async function copyEntry(from: Buffer, to: Buffer, partial: Buffer): Promise<void> {
   const found = await fs.lstat(from);
-  const former = await fs.lstat(to).catch(() => undefined); // of an interrupted copy, or of the user
+  const former = await fs.lstat(to).catch(() => undefined); // from an interrupted copy or the user
   if (found.isDirectory() && former?.isDirectory() !== false) {
     if (former === undefined) await fs.mkdir(to, 0o700);
     return copyFolder(from, to);
@@ -91,7 +92,7 @@ async function copyEntry(from: Buffer, to: Buffer, partial: Buffer): Promise<voi
   }
 }
 
-/** Opens both sides, lets `copyContent` work, and gives the copy the source's owner, mode and times. */
+/** Opens both paths, runs `copyContent`, then copies the owner, mode and timestamps. */
 async function copyOpened(
   from: Buffer,
   fromFlags: number,
@@ -115,7 +116,7 @@ async function copyOpened(
 
 async function copyAttributes({ uid, gid, mode, atime, mtime }: Stats, copy: fs.FileHandle): Promise<void> {
   await copy.chown(uid, gid);
-  await copy.chmod(mode & 0o7777); // after chown, which clears the set-uid bit
+  await copy.chmod(mode & 0o7777); // after chown, which clears the setuid bit
   await copy.utimes(atime, mtime);
 }
 

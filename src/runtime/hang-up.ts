@@ -1,12 +1,12 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { type Clock, waitUntil } from "../core/index.ts";
 
-/** How long a program has for its end after SIGHUP, in ms. */
+/** Grace period between SIGHUP and SIGKILL. */
 const hangUpGraceMs = 2000;
 
 /**
- * Ends the process groups of a program whose client has gone: by SIGHUP, as a terminal does, and then by SIGKILL. A process that has
- * left these groups, as by setsid, goes on.
+ * Terminates process groups after their client disconnects, with SIGHUP (like a terminal) and then SIGKILL.
+ * Processes that have left the groups, e.g. via setsid, keep running.
  */
 export async function hangUp(groups: readonly number[], clock: Clock): Promise<void> {
   signalGroups(groups, "SIGHUP");
@@ -17,7 +17,7 @@ export async function hangUp(groups: readonly number[], clock: Clock): Promise<v
 
 /** Sends a signal to process groups. Returns false if none of them exists. */
 export function signalGroups(groups: readonly number[], signal: NodeJS.Signals | 0): boolean {
-  // Groups 0 and 1 would mean weft itself and all processes.
+  // Skip groups 0 and 1, which kill(2) would interpret as weft's own group and all processes.
   return groups.filter((group) => group > 1 && sendSignal(-group, signal)).length > 0;
 }
 
@@ -30,7 +30,7 @@ export function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
   }
 }
 
-/** Returns the process groups that the children of a process lead. An OCI runtime gives each program a group of its own. */
+/** Returns the process groups led by `parent`'s children. The OCI runtime creates one per exec. */
 export function groupsBelow(parent: number | undefined): readonly number[] {
   return readdirSync("/proc").flatMap((name) => {
     try {
@@ -38,7 +38,7 @@ export function groupsBelow(parent: number | undefined): readonly number[] {
       const [, ppid, group] = stat.slice(stat.lastIndexOf(")") + 2).split(" "); // proc(5): after the state
       return Number(ppid) === parent && group === name ? [Number(name)] : [];
     } catch {
-      return []; // no process, or it has ended
+      return []; // not a PID, or it has exited
     }
   });
 }

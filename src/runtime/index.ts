@@ -1,4 +1,4 @@
-// Runs the commands of containers with an OCI runtime and conmon.
+// Runs containers using an OCI runtime and conmon.
 // Start with launcher.ts.
 // May import: cnm, kernel, core.
 

@@ -32,37 +32,35 @@ import { startError } from "./start-error.ts";
 
 const run = promisify(execFile);
 
-/** Options of {@link Launcher}. */
 export interface LauncherOptions {
-  /** The root folder of the controller that owns the commands' sandboxes. */
+  /** The data directory of the controller that owns the containers' sandboxes. */
   readonly root: string;
   readonly clock?: Clock;
   /** Called when a log cannot be rotated. The container keeps running. Default: `console.error`. */
   readonly onLogError?: (error: unknown) => void;
 }
 
-/** The state of a container that an earlier process of weft created. */
+/** The state of a container created by a previous weft process. */
 export type FoundContainer =
   | { readonly state: "running"; readonly container: Container }
-  /** `status` is null when it is unknown. */
+  /** `status` is the exit code, or null if unknown. */
   | { readonly state: "ended"; readonly status: number | null }
-  /** weft died before it started the command. Nothing of the container runs. */
+  /** weft exited before starting the container, and none of its processes are running. */
   | { readonly state: "never started" };
 
-/** How long a monitor may keep running after its container has ended, in ms. */
+/** How long conmon may outlive its container before it is killed. */
 const monitorTimeoutMs = 1000;
 const checkIntervalMs = 20;
-/** The most OCI runtime processes at a time. More would only slow each other down and take memory. */
+/** Limit on concurrent OCI runtime calls. More would only add contention and memory use. */
 const maxRuntimeCalls = 2 * availableParallelism();
 
 /**
- * Runs commands in sandboxes. An OCI runtime (runc or crun) starts them, and each has a conmon process as its monitor.
- * Neither depends on this process: commands and their logs continue when it ends, and {@link find} reconnects to them.
+ * Runs containers with an OCI runtime (runc or crun), each monitored by its own conmon process. Containers
+ * keep running and logging after this process exits, and {@link find} reconnects to them.
  *
- * Folders below the controller's root folder:
- * - `containers/ID`: the container's configuration, its log, and all files that the command has written, also to volumes without a name.
- * - `run/`: exit statuses, the OCI runtime's own state, and a mark for each container that the runtime may know. This
- *   folder is a tmpfs, so a reboot empties it.
+ * Layout under the controller's data directory:
+ * - `containers/ID`: the container's config, log, writable layers and anonymous volumes.
+ * - `run/`: exit codes, OCI runtime state and per-container marker files. A tmpfs, so a reboot clears it.
  */
 export class Launcher {
   readonly #containers: string;
@@ -70,12 +68,12 @@ export class Launcher {
   readonly #root: string;
   readonly #clock: Clock;
   readonly #exits: ExitWatch;
-  /** Running {@link clear} calls. */
+  /** In-flight {@link clear} calls. */
   readonly #clearing = new Map<Id, Promise<void>>();
   readonly #runtimeCalls = new ConcurrencyLimit(maxRuntimeCalls);
-  /** Held while a volume is filled, by its folder. */
+  /** Held while a volume is being populated. Keyed by the volume's directory. */
   readonly #volumes = new KeyedLock();
-  /** Functions that stop log rotation, by container. */
+  /** Functions that stop log rotation, keyed by container ID. */
   readonly #logWatches = new Map<Id, () => void>();
   readonly #onLogError: (error: unknown) => void;
   #programs: Programs | undefined;
@@ -89,7 +87,7 @@ export class Launcher {
     this.#exits = new ExitWatch(join(this.#run, "exits"), clock);
   }
 
-  /** Creates a container and starts its command. Throws as {@link create} and {@link Container.start} do. */
+  /** Creates and starts a container. See {@link create} and {@link Container.start} for errors. */
   async run(init: ContainerInit): Promise<Container> {
     const container = await this.create(init);
     try {
@@ -102,11 +100,11 @@ export class Launcher {
   }
 
   /**
-   * Creates a container without starting its command. Files that an earlier container with the same id wrote are kept.
-   * After an error, nothing of the container runs.
+   * Creates a container without starting it. Files written by an earlier container with the same ID are kept.
+   * On failure, no process is left running.
    *
    * Throws RUNTIME_MISSING, COMMAND_NOT_FOUND, COMMAND_NOT_EXECUTABLE, INVALID_CAPABILITY, INVALID_OPTION,
-   * INVALID_COMMAND for other invalid configurations, and LAUNCH when the runtime refuses.
+   * INVALID_COMMAND for other invalid configurations, or LAUNCH if the runtime fails.
    */
   async create(init: ContainerInit): Promise<Container> {
     const id = init.id ?? newId(systemRandom);
@@ -122,23 +120,23 @@ export class Launcher {
   }
 
   /**
-   * Reconnects to a container that an earlier process of weft created. `process` is the container's recorded identity.
-   * Starts the command if that had not happened yet.
+   * Reconnects to a container created by a previous weft process, and starts it if it was created but not
+   * started. `process` is the recorded identity of its init process.
    */
   async find(id: Id, process: ProcessIdentity): Promise<FoundContainer> {
     const hasBegun = this.#hasBegun(id) ?? true;
-    // The exit status counts too, because an ended process stays a zombie until its monitor ends.
+    // Check the exit file too, because an exited process remains a zombie until conmon exits.
     if (processState(process).state === "gone" || this.#exits.statusOf(id) !== undefined) {
       await this.clear(id);
       const status = this.#exits.statusOf(id);
-      // The process that started the command may have died before it could write the mark.
+      // weft may have crashed between starting the container and writing the marker.
       return hasBegun || status !== undefined
         ? { state: "ended", status: status ?? null }
         : { state: "never started" };
     }
     if (hasBegun) return { state: "running", container: this.#follow(id, process, true) };
     try {
-      // The runtime specification defines this format.
+      // The OCI runtime spec defines this format.
       const { status } = JSON.parse(await this.#call("state", id)) as { readonly status: string };
       const isWaiting = status === "created";
       const container = this.#follow(id, process, !isWaiting);
@@ -146,33 +144,34 @@ export class Launcher {
       else writeFileSync(this.#mark(id), "begun");
       return { state: "running", container };
     } catch {
-      // The creation was interrupted. The caller treats the command as never started, and a new start reports its own error.
+      // Creation was interrupted. Treat the container as never started; the next start will report any
+      // persistent error.
       await this.clear(id);
       return { state: "never started" };
     }
   }
 
-  /** Removes a container and all files that its command wrote. Kills the command if it still runs. */
+  /** Removes a container and all files it wrote, killing it first if it is still running. */
   async remove(id: Id): Promise<void> {
     await this.clear(id);
     rmSync(this.exitFile(id), { force: true });
     await removeTree(this.folderOf(id));
   }
 
-  /** Removes the containers that `isKnown` rejects. A crash can leave a container before it is recorded. */
+  /** Removes containers that fail `isKnown`, such as those orphaned by a crash before being recorded. */
   async removeOthers(isKnown: (id: Id) => boolean): Promise<void> {
     const ids = new Set([...entriesOf(this.#containers), ...entriesOf(join(this.#run, "begun"))]);
     for (const id of ids) if (isId(id) && !isKnown(id)) await this.remove(id);
   }
 
-  /** Connects to the streams of a container's command. To receive all output, connect before the start. */
+  /** Attaches to a container's stdio. Attach before starting it to receive all of its output. */
   attach(id: Id): CommandStreams {
     return new CommandStreams(join(this.folderOf(id), "attach"));
   }
 
   /**
-   * Returns how to start an additional program in a container. Throws INVALID_COMMAND for an unknown user, and if the
-   * container's user files cannot be read.
+   * Builds the OCI runtime invocation for an exec. Throws INVALID_COMMAND if the user is unknown or the
+   * container's /etc/passwd or /etc/group is unreadable.
    */
   exec(id: Id, { pid }: ProcessIdentity, init: ExecInit): ExecCall {
     const { runtime } = this.#findPrograms();
@@ -184,23 +183,23 @@ export class Launcher {
     };
   }
 
-  /** Returns the pids of a container's processes, as the host sees them. */
+  /** Returns the host PIDs of a container's processes. */
   async processes(id: Id): Promise<readonly number[]> {
     // runc and crun print the same format.
     return JSON.parse(await this.#call("ps", "--format", "json", id)) as readonly number[];
   }
 
-  /** Returns the path of a container's log, which is in the format of Kubernetes' CRI. */
+  /** Returns the path of a container's log, which uses the Kubernetes CRI log format. */
   logPath(id: Id): string {
     return join(this.folderOf(id), "log");
   }
 
-  /** Returns the folder of one container. Its monitor creates the socket `attach` and the FIFO `ctl` there. */
+  /** Returns a container's directory, where conmon creates the `attach` socket and the `ctl` FIFO. */
   folderOf(id: Id): string {
     return join(this.#containers, id);
   }
 
-  /** Returns the path of the file that contains the exit status once the container has ended. */
+  /** Returns the path of the file that holds the exit code once the container has exited. */
   exitFile(id: Id): string {
     return join(this.#run, "exits", id);
   }
@@ -210,7 +209,7 @@ export class Launcher {
     return existsSync(join(this.folderOf(id), "oom"));
   }
 
-  /** Stops following the containers. Their commands continue to run. */
+  /** Stops watching the containers, which keep running. */
   async close(): Promise<void> {
     this.#exits.close();
     for (const id of this.#logWatches.keys()) this.#unwatchLog(id);
@@ -248,7 +247,7 @@ export class Launcher {
   #follow(id: Id, process: ProcessIdentity, hasBegun: boolean): Container {
     if (!this.#logWatches.has(id)) this.#logWatches.set(id, watchLog(this.logPath(id), this.#onLogError));
     const exited = this.#exits.ended(id, process, () => endMonitor(this.folderOf(id)));
-    void exited.then(() => this.clear(id)).catch(() => {}); // create and remove try again and report the error
+    void exited.then(() => this.clear(id)).catch(() => {}); // create and remove retry and report the error
     const begin = async () => {
       const start = async () => {
         await this.#call("start", id);
@@ -264,7 +263,7 @@ export class Launcher {
     return new OciContainer({ id, process, exited, begin: hasBegun ? undefined : begin, clock: this.#clock });
   }
 
-  /** Makes the OCI runtime forget a container. Kills the command if it still runs. Keeps the files that it wrote. */
+  /** Deletes a container from the OCI runtime, killing it if necessary. Its files are kept. */
   clear(id: Id): Promise<void> {
     const clearing = this.#clearing.get(id) ?? this.#clearNow(id).finally(() => this.#clearing.delete(id));
     this.#clearing.set(id, clearing);
@@ -276,7 +275,7 @@ export class Launcher {
     const hasBegun = this.#hasBegun(id);
     if (hasBegun === undefined) return;
     const folder = this.folderOf(id);
-    // The monitor may outlive the process of weft that started it, and may still be creating the container.
+    // conmon can outlive the weft process that started it and may still be creating the container.
     for (
       let waited = 0;
       !hasBegun && hasMonitor(folder) && !(await this.#isKnown(id));
@@ -300,16 +299,16 @@ export class Launcher {
   async #isKnown(id: Id): Promise<boolean> {
     return this.#call("state", id).then(
       () => true,
-      () => false, // the runtime fails for a container that it does not know
+      () => false, // `state` fails for an unknown container
     );
   }
 
-  /** Path of a container's mark. It exists while the runtime may know the container, and is empty until the start. */
+  /** Path of the marker file that exists while the runtime may have the container. Empty until started. */
   #mark(id: Id): string {
     return join(this.#run, "begun", id);
   }
 
-  /** Whether the command has started; undefined when the runtime does not know the container. */
+  /** Whether the container has started. Undefined if it does not exist in the runtime. */
   #hasBegun(id: Id): boolean | undefined {
     return existsSync(this.#mark(id)) ? readFileSync(this.#mark(id), "utf8") !== "" : undefined;
   }
@@ -323,7 +322,7 @@ export class Launcher {
     return ["--root", join(this.#run, "oci")];
   }
 
-  /** Runs the OCI runtime and returns its output. Throws the runtime's message as {@link startError} converts it. */
+  /** Runs the OCI runtime and returns its stdout. Failures are converted by {@link startError}. */
   async #call(...args: readonly string[]): Promise<string> {
     const { runtime } = this.#findPrograms();
     try {
@@ -339,7 +338,7 @@ function entriesOf(folder: string): readonly string[] {
   return existsSync(folder) ? readdirSync(folder) : [];
 }
 
-/** Returns the identity of a container's first process. Throws LAUNCH if it has ended before its command began. */
+/** Returns the identity of a new container's init process. Throws LAUNCH if it has already exited. */
 function identityOfCreated(pid: number): ProcessIdentity {
   try {
     return identityOf(pid);

@@ -15,29 +15,28 @@ import { dirname, join } from "node:path";
 import { WeftError } from "../core/index.ts";
 import { isKernelError, sys } from "../kernel/index.ts";
 
-/** An overlay mount that gives a command a private copy of a folder. The command's changes go to `upper`. */
+/** An overlay mount that gives a container a copy-on-write view of a directory. Writes go to `upper`. */
 export interface Layer {
-  /** The mount point, as the command sees it. */
+  /** The mount point inside the container. */
   readonly point: string;
-  /** The folder of the host that is copied. */
+  /** The topmost read-only directory on the host. */
   readonly lower: string;
-  /** The further layers of an image, the base last. They show what `lower` does not cover. */
+  /** Additional image layers beneath `lower`, with the base layer last. */
   readonly below?: readonly string[];
   readonly upper: string;
   readonly work: string;
 }
 
-/** The input of {@link prepareLayers}. */
 export interface LayersInit {
-  /** The folder, or the image's layers, of which the command's `/` is a copy. Default: the host's `/`. */
+  /** The directory or image layers that back the container's root. Default: the host's `/`. */
   readonly rootfs?: string | readonly string[] | undefined;
-  /** The working directory. Without `rootfs`, it contains the host's files. */
+  /** The working directory. Without `rootfs`, the host's files are visible in it. */
   readonly cwd: string;
-  /** Folders of the host that are empty for the command. */
+  /** Host directories that appear empty in the container. */
   readonly hidden: readonly string[];
 }
 
-/** Disk file systems, which a command sees by default. It sees NFS, tmpfs and others only through explicit mounts. */
+/** File system types that are visible in containers by default. NFS, tmpfs, etc. need explicit mounts. */
 const diskFileSystems: ReadonlySet<string> = new Set([
   "ext2",
   "ext3",
@@ -49,21 +48,21 @@ const diskFileSystems: ReadonlySet<string> = new Set([
   "zfs",
 ]);
 
-/** Folders with the kernel's own file systems. Each container gets new ones. */
+/** Mount points of kernel file systems. Each container gets fresh instances. */
 export const kernelFolders = ["/dev", "/proc", "/sys"] as const;
 
-/** Folders that belong to the command alone and show none of the host's files. */
+/** Directories that are private to the container and hide the host's files. */
 const ownFolders = ["/tmp", "/run", ...kernelFolders] as const;
 
-/** Files that are mounted over those of the root. On the host they are often links, which a mount must not follow. */
+/** Files bind-mounted into the root. On the host they are often symlinks, which must not be followed. */
 const mountedFiles = ["etc/hosts", "etc/resolv.conf", "etc/hostname"] as const;
 
 /**
- * Returns the layers of a command's file system, `/` first. The first start creates their folders below `folder`. Later
- * starts find everything there that the command wrote.
+ * Returns the overlays that make up a container's file system, `/` first. Their directories are created under
+ * `folder` on the first start and reused afterward, which preserves the container's writes.
  *
- * The mount points are real folders in the upper folder of `/`. If they were in the lower folder, a process with access
- * to it could replace them by symbolic links during the start (CVE-2019-19921).
+ * Mount points are created as real directories in the root's upper layer. In the lower layer, another process
+ * could replace them with symlinks during startup (CVE-2019-19921).
  */
 export function prepareLayers(folder: string, { rootfs, cwd, hidden }: LayersInit): readonly Layer[] {
   const layerAt = (point: string, lower = point): Layer => {
@@ -76,7 +75,7 @@ export function prepareLayers(folder: string, { rootfs, cwd, hidden }: LayersIni
     const root = { ...layerAt("/", top), ...(below.length > 0 && { below }) };
     makeLayer(root, () => {
       makeMountPoints(root);
-      if (typeof rootfs !== "string") chmodSync(root.upper, 0o755); // skopeo gives the folder of a layer the mode 0555
+      if (typeof rootfs !== "string") chmodSync(root.upper, 0o755); // skopeo creates layer directories with mode 0555
     });
     return [root];
   }
@@ -92,7 +91,7 @@ export function prepareLayers(folder: string, { rootfs, cwd, hidden }: LayersIni
   return layers;
 }
 
-/** Returns the mount points besides `/` that a command sees: disk file systems, and that of the working directory. */
+/** Returns the mount points to expose besides `/`: disk file systems and the one containing `cwd`. */
 function furtherPoints(cwd: string, hidden: readonly string[]): readonly string[] {
   const mounts = hostMounts().filter(({ point }) => point !== "/");
   const isCovered = (path: string) => [...ownFolders, ...hidden].some((folder) => isWithin(path, folder));
@@ -100,7 +99,7 @@ function furtherPoints(cwd: string, hidden: readonly string[]): readonly string[
   const points = disks.map(({ point }) => point);
   if (!existsSync(cwd) || [...kernelFolders, ...hidden].some((folder) => isWithin(cwd, folder)))
     return points;
-  // Of /tmp and /run, the command sees only the top-level folder that contains its working directory.
+  // Under /tmp and /run, expose only the top-level subdirectory that contains the working directory.
   const [top, name] = cwd.split("/").slice(1);
   const own =
     ["tmp", "run"].includes(top ?? "") && cwd !== "/run" ? [`/${[top, name].filter(Boolean).join("/")}`] : [];
@@ -110,8 +109,8 @@ function furtherPoints(cwd: string, hidden: readonly string[]): readonly string[
 }
 
 /**
- * Mounts the root of a container at `path`. Only the OCI runtime needs this mount, and only while it creates the
- * container. Throws LAUNCH when `upper` is on a file system that overlayfs cannot write to.
+ * Mounts a container's root at `path`. The mount is needed only while the OCI runtime creates the container.
+ * Throws LAUNCH if overlayfs does not support the file system that holds `upper`.
  */
 export function mountRoot([root]: readonly Layer[], path: string): void {
   if (root === undefined) throw new RangeError("there is no layer of /");
@@ -119,15 +118,15 @@ export function mountRoot([root]: readonly Layer[], path: string): void {
 }
 
 /**
- * Mounts the layers besides `/`, each at its {@link mergedPath}, for a container in a user namespace. If the OCI runtime
- * mounted them in there, overlayfs would ignore trusted.overlay.opaque and show the hidden folders. Throws as
- * {@link mountRoot} does.
+ * Mounts each non-root layer at its {@link mergedPath}, for a container in a user namespace. If the OCI
+ * runtime mounted them inside that namespace, overlayfs would ignore trusted.overlay.opaque and expose the
+ * hidden directories. Throws the same errors as {@link mountRoot}.
  */
 export function mountFurtherLayers(layers: readonly Layer[]): void {
   for (const layer of layers.slice(1)) mountLayer(layer, mergedPath(layer), sys.MS_NODEV);
 }
 
-/** Unmounts what {@link mountFurtherLayers} has mounted for the container with this folder. */
+/** Undoes {@link mountFurtherLayers} for the container in `folder`. */
 export function unmountFurtherLayers(folder: string): void {
   const layers = join(folder, "layers");
   if (existsSync(layers)) for (const name of readdirSync(layers)) unmountRoot(join(layers, name, merged));
@@ -142,7 +141,7 @@ export function mergedPath({ upper }: Layer): string {
 
 function mountLayer(layer: Layer, path: string, flags: number): void {
   mkdirSync(path, { recursive: true });
-  // The options have to fit into a page. With the short paths of descriptors, that is enough for every image.
+  // Mount options must fit in one page. Short /proc/self/fd paths keep any image within that limit.
   const descriptors: number[] = [];
   try {
     for (const folder of layer.below ?? []) descriptors.push(sys.open(folder, sys.O_PATH));
@@ -161,8 +160,8 @@ function mountLayer(layer: Layer, path: string, flags: number): void {
 }
 
 /**
- * Unmounts the root of a container and replaces its mount point by a new folder. Other mount namespaces may hold copies
- * of the mount, which disappear with the old folder. The OCI runtime requires that the folder exists.
+ * Unmounts a container's root and recreates the mount point. Removing the directory detaches any copies of
+ * the mount in other mount namespaces, but the OCI runtime still needs the path to exist.
  */
 export function unmountRoot(path: string): void {
   if (!existsSync(path)) return;
@@ -171,7 +170,7 @@ export function unmountRoot(path: string): void {
       sys.umount(path, sys.MNT_DETACH);
     } catch (error) {
       if (!isKernelError(error, "EINVAL")) throw error;
-      break; // no mount is left
+      break; // fully unmounted
     }
   }
   rmdirSync(path);
@@ -188,7 +187,7 @@ export function layerOptions({ lower, below = [], upper, work }: Layer): readonl
   ];
 }
 
-/** Creates the folders of a layer and calls `fill` to add contents. Does nothing if an earlier start finished this. */
+/** Creates a layer's directories and calls `fill` to populate them, unless an earlier start did so. */
 function makeLayer({ lower, upper, work }: Layer, fill: () => void): void {
   const ready = join(dirname(upper), "ready");
   if (existsSync(ready)) return;
@@ -200,7 +199,7 @@ function makeLayer({ lower, upper, work }: Layer, fill: () => void): void {
   writeFileSync(ready, "");
 }
 
-/** Copies owner and mode from another folder. A command sees those of the upper folder, not of the lower one. */
+/** Copies a directory's owner and mode, since overlayfs shows those of the upper directory. */
 function copyOwnerAndMode(folder: string, other: string): void {
   const found = lstatSync(other, { throwIfNoEntry: false });
   if (found?.isDirectory() !== true) return;
@@ -211,12 +210,12 @@ function copyOwnerAndMode(folder: string, other: string): void {
 function makeMountPoints(root: Layer): void {
   for (const path of ["proc", "sys", "dev", ...mountedFiles.map((file) => dirname(file))])
     makeCoveringFolder(root, path);
-  // The image's own files must not show here while the OCI runtime resolves mount targets (see mount-targets.ts).
+  // Hide the image's own files here while the OCI runtime resolves mount targets (see mount-targets.ts).
   for (const path of kernelFolders) makeOpaque(join(root.upper, path));
   for (const file of mountedFiles) writeFileSync(join(root.upper, file), "");
 }
 
-/** Creates a folder and its parents in a layer's upper folder, with owner and mode of the folders that they cover. */
+/** Creates a directory and its parents in the upper layer, copying owner and mode from lower layers. */
 function makeCoveringFolder({ point, lower, below = [], upper }: Layer, path: string): string {
   const relative = path.startsWith("/") ? path.slice(point === "/" ? 1 : point.length + 1) : path;
   let part = "";
@@ -232,18 +231,18 @@ function makeCoveringFolder({ point, lower, below = [], upper }: Layer, path: st
   return join(upper, part);
 }
 
-/** Hides the files of a host's folder from the command by covering it with an opaque folder. */
+/** Hides a host directory's contents from the container with an opaque overlay directory. */
 function hide(layer: Layer, path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return;
   makeOpaque(makeCoveringFolder(layer, path));
 }
 
-/** Lets a folder of an upper layer show nothing of the layers below. */
+/** Marks an upper directory as opaque, which hides the lower layers' contents. */
 function makeOpaque(folder: string): void {
   sys.setxattr(folder, "trusted.overlay.opaque", "y");
 }
 
-/** Creates the host's folders of /run, but no files. Services expect their folder there, usually made at boot. */
+/** Recreates the host's /run subdirectories, empty. Services expect them to be created at boot. */
 function copyRunFolders(root: Layer): void {
   for (const entry of readdirSync("/run", { withFileTypes: true }))
     if (entry.isDirectory()) makeCoveringFolder(root, join("/run", entry.name));
@@ -254,7 +253,7 @@ interface HostMount {
   readonly type: string;
 }
 
-/** Returns the folders with mounts on the host, parents first (proc_pid_mountinfo(5)). */
+/** Returns the host's directory mounts, parents first (proc_pid_mountinfo(5)). */
 function hostMounts(): readonly HostMount[] {
   const mounts = new Map<string, string>();
   for (const line of readFileSync("/proc/self/mountinfo", "utf8").split("\n")) {
@@ -270,7 +269,7 @@ function hostMounts(): readonly HostMount[] {
     .sort((a, b) => a.point.length - b.point.length);
 }
 
-/** Whether a normalized path is `folder` or lies below it. */
+/** Whether a normalized path is equal to or inside `folder`. */
 export function isWithin(path: string, folder: string): boolean {
   return path === folder || folder === "/" || path.startsWith(`${folder}/`);
 }

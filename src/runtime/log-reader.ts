@@ -5,15 +5,15 @@ import { logGenerations } from "./log-rotation.ts";
 
 /** Selects the part of a log to read. */
 export interface LogOptions {
-  /** Number of output lines to read from the end; all lines when not given. */
+  /** Number of lines to read from the end of the log. Default: all. */
   readonly tail?: number | undefined;
-  /** Skip lines from before this time, in ms since 1970. */
+  /** Skip lines before this Unix time in milliseconds. */
   readonly since?: number | undefined;
-  /** Skip lines from this time or later, in ms since 1970. */
+  /** Skip lines at or after this Unix time in milliseconds. */
   readonly until?: number | undefined;
-  /** Continue with new lines until `ended` settles or `signal` fires. */
+  /** Keep streaming new lines until `ended` settles or `signal` is aborted. */
   readonly follow?: boolean;
-  /** Settles when the command has ended. The reader then returns after the last line. */
+  /** Settles when the container exits. The reader then stops after the last line. */
   readonly ended?: Promise<unknown>;
   /** Stops the reader without an error. */
   readonly signal?: AbortSignal;
@@ -23,11 +23,12 @@ const chunkBytes = 65_536;
 const newline = 0x0a;
 
 /**
- * Reads a container's log. Its monitor writes the format of Kubernetes' CRI: `TIME stdout|stderr F|P TEXT`. P marks a
- * piece of an output line, F the last piece. (kubernetes: staging/src/k8s.io/cri-api/pkg/apis/runtime/v1/constants.go)
+ * Reads a container's log, which conmon writes in the Kubernetes CRI format: `TIME stdout|stderr F|P TEXT`. P
+ * marks a partial line and F the final part (kubernetes:
+ * staging/src/k8s.io/cri-api/pkg/apis/runtime/v1/constants.go).
  *
- * Yields whole lines, starting with the oldest rotated file, and follows the log across rotations. Throws Node's ENOENT
- * when there is no log.
+ * Yields whole lines, starting with the oldest rotated file, and follows the log across rotations. Throws
+ * ENOENT if there is no log.
  */
 export async function* readLog(path: string, options: LogOptions = {}): AsyncGenerator<Buffer, void> {
   const { tail, since, until, follow = false, signal } = options;
@@ -62,7 +63,7 @@ export async function* readLog(path: string, options: LogOptions = {}): AsyncGen
   }
 }
 
-/** Appends the rotated files after generation `after`, and then the current log, to `files`. Returns the last generation. */
+/** Opens rotated logs newer than `after`, then the live log, into `files`. Returns the last generation. */
 async function openNewer(path: string, after: number, files: FileHandle[]): Promise<number> {
   const generations = logGenerations(path).filter((generation) => generation > after);
   for (const name of [...generations.map((generation) => `${path}.${generation}`), path]) {
@@ -77,7 +78,7 @@ async function openNewer(path: string, after: number, files: FileHandle[]): Prom
   return generations.at(-1) ?? after;
 }
 
-/** Whether a new log has replaced `file`. The monitor no longer writes to a replaced log. */
+/** Whether `file` has been rotated out, meaning that conmon no longer writes to it. */
 async function hasSuccessor(file: FileHandle, path: string): Promise<boolean> {
   const [own, there] = await Promise.all([file.stat(), stat(path).catch(() => undefined)]); // the log may be removed
   return there !== undefined && there.ino !== own.ino;
@@ -98,7 +99,7 @@ async function* wholeLines(file: FileHandle, offset: number) {
   }
 }
 
-/** Closes and drops the files before the last `count` lines. Returns the offset of those lines in the first file left. */
+/** Seeks to the last `count` lines: closes earlier files and returns the offset in the first one left. */
 async function skipToTail(files: FileHandle[], count: number): Promise<number> {
   const starts: { readonly index: number; readonly at: number }[] = [];
   let [at, isNew] = [0, true];
@@ -118,7 +119,7 @@ async function skipToTail(files: FileHandle[], count: number): Promise<number> {
   return start.at;
 }
 
-/** Returns the lines from a span of time. */
+/** Filters lines by time range. */
 function within(lines: Buffer, since: number | undefined, until: number | undefined): Buffer {
   if (since === undefined && until === undefined) return lines;
   return Buffer.concat(
@@ -129,13 +130,13 @@ function within(lines: Buffer, since: number | undefined, until: number | undefi
   );
 }
 
-/** Whether the lines are from `until` or later. The first line decides, because lines are ordered by time. */
+/** Whether all lines are at or after `until`. They are in time order, so only the first is checked. */
 function isPast(lines: Buffer, until: number): boolean {
   const [first] = eachLine(lines);
   return first !== undefined && timeOf(first) >= until;
 }
 
-/** Yields single lines, including their line ends. */
+/** Yields individual lines, including the trailing newline. */
 function* eachLine(lines: Buffer): Generator<Buffer> {
   for (let from = 0; from < lines.length; ) {
     const end = lines.indexOf(newline, from) + 1;
@@ -144,27 +145,27 @@ function* eachLine(lines: Buffer): Generator<Buffer> {
   }
 }
 
-/** Returns the time of a line in ms since 1970. */
+/** Returns a line's timestamp as Unix time in milliseconds. */
 function timeOf(line: Buffer): number {
   return Date.parse(line.toString("latin1", 0, line.indexOf(0x20)));
 }
 
-/** Whether the line holds the end of an output line. */
+/** Whether the log entry completes an output line (tag F). */
 function isFull(line: Buffer): boolean {
   return line.toString("latin1", 0, 64).split(" ", 3)[2] === "F";
 }
 
-/** Notifies the reader when the log may have changed, and when there is nothing more to wait for. */
+/** Wakes the reader when the log may have changed or when it should stop following. */
 class Changes {
   readonly #watcher: FSWatcher;
   readonly #onEnd = () => this.#end();
   readonly #signal: AbortSignal | undefined;
   #tell: () => void = () => {};
-  /** True once the command has ended or the reader was stopped. */
+  /** True once the container has exited or the reader was aborted. */
   ended = false;
 
   constructor(path: string, { ended, signal }: LogOptions) {
-    // Watches the folder, because a new file may replace the log.
+    // Watch the directory, because rotation replaces the file.
     this.#watcher = watch(dirname(path), (_event, name) => {
       if (name === basename(path)) this.#tell();
     });

@@ -1,7 +1,7 @@
-// Debian 12's conmon cannot rotate logs: at its size limit, it renames an empty file over `log`. To keep the old
-// contents, weft gives each new `log` a second name, the hard link `log.N`, with N counting up. Nothing is copied, and
-// conmon enforces the size limit even while weft is down. A file is lost only if conmon both creates and replaces it
-// before weft has seen it.
+// Debian 12's conmon cannot rotate logs: at its size limit, it renames an empty file over `log`. To preserve
+// the old contents, weft hard-links each new `log` as `log.N`, with increasing N. Nothing is copied, and
+// conmon enforces the size limit even while weft is down. A file is lost only if conmon creates and replaces
+// it before weft has seen it.
 
 import {
   existsSync,
@@ -18,7 +18,10 @@ import {
 import { basename, dirname } from "node:path";
 import type { ContainerInit } from "./container-init.ts";
 
-/** Every write to a log is a watch event. Pausing the watch keeps a noisy container from starving the event loop. */
+/**
+ * Every write to a log is a watch event. Pausing the watch keeps a noisy container from starving the event
+ * loop.
+ */
 const eventsBeforePause = 100;
 const pauseMs = 50;
 
@@ -46,7 +49,9 @@ export function prepareLog(
   renameSync(`${path}.tmp`, path);
 }
 
-/** Rotates the log at `path` until the returned function is called. Passes file system errors to `onError`. */
+/**
+ * Rotates the log at `path` until the returned function is called. Passes file system errors to `onError`.
+ */
 export function watchLog(path: string, onError: (error: unknown) => void): () => void {
   if (!existsSync(limitPath(path))) return () => {};
   let watcher: FSWatcher | undefined;

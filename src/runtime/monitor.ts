@@ -8,32 +8,31 @@ import type { ContainerInit } from "./container-init.ts";
 import type { Programs } from "./programs.ts";
 import { startError } from "./start-error.ts";
 
-/** The input of {@link startMonitor}. */
 export interface MonitorInit {
   readonly id: string;
   readonly init: ContainerInit;
   readonly programs: Programs;
-  /** Global options for each call of the OCI runtime. */
+  /** Global flags passed to every OCI runtime call. */
   readonly runtimeOptions: readonly string[];
-  /** The container's own folder, with its config.json. The monitor creates the log and its sockets there. */
+  /** The container's bundle directory, which holds config.json and conmon's log and sockets. */
   readonly folder: string;
-  /** The folder where the monitor writes the exit status. */
+  /** The directory where conmon writes the exit code. */
   readonly exitFolder: string;
   readonly clock: Pick<Clock, "sleep">;
 }
 
-/** Time limit for creating a container, in ms. A malicious root folder could otherwise block it for ever. */
+/** Timeout for creating a container, which a malicious root file system could otherwise block forever. */
 export const createTimeoutMs = 60_000;
 
 /**
- * Starts conmon, which calls the OCI runtime to create a container and stays as its monitor. Resolves with the pid of
- * the process that will execute the command. Throws as Launcher.create does.
+ * Starts conmon, which creates the container through the OCI runtime and then monitors it. Resolves with the
+ * PID of the container's init process. Throws the same errors as `Launcher.create`.
  */
 export async function startMonitor(monitorInit: MonitorInit): Promise<number> {
   const { init, programs, folder, exitFolder } = monitorInit;
-  // The monitor inherits the lock and the sandbox's open files. The lock shows that the monitor runs. While a file is
-  // open for writing, the command cannot take a lease on it (F_SETLEASE in fcntl(2)). A lease would delay weft's own
-  // access.
+  // conmon inherits the lock, which shows that it is alive, and writable descriptors for the sandbox's files.
+  // Keeping those files open stops the container from taking a lease on them (F_SETLEASE in fcntl(2)), which
+  // would stall weft's own access.
   const lock = lockFile(join(folder, "lock"));
   const files: number[] = [];
   const over = new AbortController();
@@ -55,7 +54,7 @@ export async function startMonitor(monitorInit: MonitorInit): Promise<number> {
   }
 }
 
-/** Returns the arguments of conmon(8). */
+/** Builds the conmon(8) command line. */
 function argumentsOf({ id, init, programs, runtimeOptions, folder, exitFolder }: MonitorInit): string[] {
   const { terminal = false, input = "none", logBytes } = init;
   const options = {
@@ -83,11 +82,11 @@ function argumentsOf({ id, init, programs, runtimeOptions, folder, exitFolder }:
 
 async function timeout({ clock, folder }: MonitorInit, signal: AbortSignal): Promise<never> {
   await clock.sleep(createTimeoutMs, signal);
-  endMonitor(folder); // also ends the runtime's process
+  endMonitor(folder); // also kills the OCI runtime
   throw new WeftError("LAUNCH", `the container could not be created within ${createTimeoutMs / 1000} s`);
 }
 
-/** Returns the pid from conmon's answer. Throws the reported error when the container was not created. */
+/** Parses the PID from conmon's response, or throws the error that conmon reported. */
 function pidIn(line: string, command: readonly string[]): number {
   const answer =
     line === "" ? {} : (JSON.parse(line) as { readonly data?: number; readonly message?: string }); // conmon's format
@@ -95,7 +94,7 @@ function pidIn(line: string, command: readonly string[]): number {
   throw startError(answer.message ?? "conmon ended before it created the container", command[0]);
 }
 
-/** Returns the first line of a stream, or the whole text when it has no line end. */
+/** Reads the first line of a stream, or all of it if there is no newline. */
 async function firstLine(stream: Readable): Promise<string> {
   let text = "";
   for await (const chunk of stream) {
@@ -106,7 +105,7 @@ async function firstLine(stream: Readable): Promise<string> {
   return text;
 }
 
-/** Whether the container in `folder` has a running monitor. */
+/** Whether conmon is running for the container in `folder`. */
 export function hasMonitor(folder: string): boolean {
   try {
     closeFd(lockFile(join(folder, "lock")));
@@ -118,13 +117,13 @@ export function hasMonitor(folder: string): boolean {
   }
 }
 
-/** Kills the monitor of a container, if it still runs. */
+/** Kills a container's conmon process if it is still running. */
 export function endMonitor(folder: string): void {
   const file = join(folder, "conmon.pid");
   if (!hasMonitor(folder) || !existsSync(file)) return;
   try {
     process.kill(Number(readFileSync(file, "utf8")), "SIGKILL");
   } catch {
-    // The monitor has ended in the meantime.
+    // conmon has already exited.
   }
 }

@@ -4,8 +4,9 @@ import { sys } from "../kernel/index.ts";
 const restrictions: readonly string[] = ["ro", "nosuid", "nodev", "noexec"];
 
 /**
- * Returns the restrictions of the mount that holds a file of the host. In a user namespace, Linux refuses a bind mount
- * whose options lack one of them (mount_namespaces(7)), and runc before 1.2 does not add them. Throws KernelError.
+ * Returns the restrictive flags of the host mount that contains `path`. In a user namespace, Linux rejects a
+ * bind mount that drops any of them (mount_namespaces(7)), and runc before 1.2 does not preserve them. Throws
+ * KernelError.
  */
 export function lockedMountFlags(path: string): readonly string[] {
   const fd = sys.open(path, sys.O_PATH);

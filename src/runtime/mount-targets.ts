@@ -1,9 +1,11 @@
-// The OCI runtime follows symbolic links in a mount's target, and an image or a container can plant such links. With a volume on top of
+// The OCI runtime follows symbolic links in a mount's target, and an image or a container can plant such
+// links. With a volume on top of
 // /, /dev, /proc or /sys, the runtime would trust the attacker's files while it still has all privileges (CVE-2025-31133).
 //
-// So every start resolves the targets first, and gives the runtime paths without links. It resolves a path several times, and could
-// otherwise be tricked into making a different mount read-only. A running container that shares a volume can still swap in a link
-// afterwards. Against that, the kernel's file systems are mounted last, and `guardRoot` protects /.
+// To prevent this, every start resolves the targets first and passes symlink-free paths to the runtime. The
+// runtime resolves each path several times and could otherwise be tricked into making the wrong mount
+// read-only. A running container that shares a volume can still swap in a symlink later, so the kernel file
+// systems are mounted last and `guardRoot` protects /.
 
 import { isUtf8 } from "node:buffer";
 import { randomUUID } from "node:crypto";
@@ -21,24 +23,24 @@ export interface OciMount {
   readonly options: readonly string[];
 }
 
-/** A mount point in the container, and the host path that shows the same files. A new file system has none. */
+/** A mount point in the container and the host path that backs it, if any. */
 interface Mounted {
-  /** The target as it was requested. */
+  /** The requested target, before symlink resolution. */
   readonly destination: string;
   readonly point: string;
   readonly source: string | undefined;
 }
 
-/** Bounds the work for one target, including the components of its links. */
+/** Maximum path components to resolve for one target, including those from symlinks. */
 const maxComponents = 256;
 
-/** Whether a path is / or belongs to the kernel's file systems. Only the operator may mount anything there. */
+/** Whether a path is / or is under /dev, /proc or /sys. Only the operator may mount there. */
 export function isReservedPath(path: string): boolean {
   const normal = resolve("/", path);
   return normal === "/" || kernelFolders.some((directory) => isWithin(normal, directory));
 }
 
-/** Returns `mounts`, which are in the runtime's order, with resolved targets. Throws INVALID_OPTION for a link to a reserved path. */
+/** Resolves symlinks in the targets, in mount order. Throws INVALID_OPTION if one hits a reserved path. */
 export async function resolveMounts(root: string, mounts: readonly OciMount[]): Promise<readonly OciMount[]> {
   const mounted: Mounted[] = [{ destination: "/", point: "/", source: asBytes(root) }];
   const resolved: OciMount[] = [];
@@ -47,7 +49,8 @@ export async function resolveMounts(root: string, mounts: readonly OciMount[]): 
       resolved.push(mount);
       continue;
     }
-    // A nested mount follows its parent, so that links cannot separate a read-only subdirectory from it.
+    // Resolve a nested mount relative to its parent, so that symlinks cannot move a read-only subdirectory
+    // out from under it.
     const destination = asBytes(resolve(mount.destination));
     const parent = mounted.findLast((one) => isWithin(destination, one.destination));
     const point = await safePath(
@@ -66,8 +69,9 @@ export async function resolveMounts(root: string, mounts: readonly OciMount[]): 
 }
 
 /**
- * Calls `create`, which returns the container's PID, and throws LAUNCH if a mount has covered `root`. Only a mount inside another one
- * can be raced. In that case, the runtime is made to mount a directory that only the real root has, so it fails before it sets up /dev.
+ * Calls `create`, which returns the container's PID, and throws LAUNCH if a mount ends up covering `root`.
+ * Only nested mounts are open to this race. If there are any, the runtime is given a canary mount whose
+ * source exists only in the real root, so that an attack fails before /dev is set up.
  */
 export async function guardRoot(
   root: string,
@@ -83,11 +87,13 @@ export async function guardRoot(
   const source = join(root, `.weft-${randomUUID()}`);
   mkdirSync(source);
   try {
-    // sysfs hides this mount. It must not be on /sys itself, because removing the source would then detach sysfs.
+    // sysfs hides this mount. It must not be on /sys itself, because removing the source would then detach
+    // sysfs.
     const pid = await create(
       mounts.toSpliced(at, 0, { destination: "/sys/dev", type: "bind", source, options: ["bind"] }),
     );
-    // In a user namespace, runc opens all sources in advance. The launcher reports a process that has exited.
+    // In a user namespace, runc opens all sources in advance, so verify the root as well. If the process has
+    // exited, the launcher reports that.
     const actual = statSync(`/proc/${pid}/root`, { throwIfNoEntry: false });
     if (actual === undefined || actual.dev === statSync(root).dev) return pid;
     throw new WeftError("LAUNCH", "a symbolic link in a volume redirected a mount to the container's root");
@@ -123,7 +129,10 @@ async function resolveTarget(target: string, mounted: readonly Mounted[]): Promi
   return undefined;
 }
 
-/** Returns a link's target, an empty string if there is no link at `path`, or undefined if that cannot be determined. */
+/**
+ * Returns a link's target, an empty string if there is no link at `path`, or undefined if that cannot be
+ * determined.
+ */
 async function linkAt(path: string, mounted: readonly Mounted[]): Promise<string | undefined> {
   const mount = mounted.findLast(({ point }) => isWithin(path, point));
   if (mount?.source === undefined || mount.point === path) return "";

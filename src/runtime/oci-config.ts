@@ -12,32 +12,32 @@ import { lockedMountFlags } from "./mount-flags.ts";
 import { isReservedPath, type OciMount } from "./mount-targets.ts";
 import { defaultSeccomp, isKernelSince, parseSeccomp } from "./seccomp.ts";
 
-/** The input of {@link ociConfig} that depends on the host. */
+/** Host-dependent inputs to {@link ociConfig}. */
 export interface ContainerFacts {
-  /** Where the container's `/` is mounted while the container is created. */
+  /** Host path where the container's root is mounted during creation. */
   readonly rootPath: string;
   readonly layers: readonly Layer[];
   readonly user: FoundUser;
   /** Path of the container's cgroup. */
   readonly cgroup: string;
-  /** Path of the init program on the host; undefined when the container runs without one. */
+  /** Host path of the init binary, or undefined if the container runs without one. */
   readonly initProgram: string | undefined;
   readonly devices?: readonly FoundDevice[];
   /** Absent if the container runs without an AppArmor profile. */
   readonly appArmorProfile?: string | undefined;
-  /** Path of the user namespace that the container enters; absent when it stays in the host's. */
+  /** Path of the user namespace to join. If unset, the container stays in the host user namespace. */
   readonly userNamespace?: string | undefined;
 }
 
-/** The PATH of a command whose environment has none. Docker's is the same (moby: daemon/pkg/oci/defaults.go). */
+/** The default PATH, which matches Docker's (moby: daemon/pkg/oci/defaults.go). */
 const usualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/** Path of the init program in the container. */
+/** Path of the init binary inside the container. */
 const initTarget = "/run/init";
 
 /**
- * Paths that reveal data of the host or could harm it. Docker masks them too (moby: daemon/pkg/oci/defaults.go). See
- * also {@link thermalPaths}.
+ * Paths that leak host information or could harm the host. Docker masks them too (moby:
+ * daemon/pkg/oci/defaults.go). See also {@link thermalPaths}.
  */
 const maskedPaths = [
   "/proc/acpi",
@@ -55,8 +55,8 @@ const maskedPaths = [
 ];
 
 /**
- * Returns the folders with the throttle counters of the host's CPUs. They show when other containers are busy, so Docker
- * masks them (GHSA-6fw5-f8r9-fgfm). Not every CPU has one.
+ * Returns the thermal throttle directories of the CPUs that have one. Their counters reveal when other
+ * containers are busy, so Docker masks them (GHSA-6fw5-f8r9-fgfm).
  */
 export function thermalPaths(cpuFolder = "/sys/devices/system/cpu"): readonly string[] {
   return readdirSync(cpuFolder)
@@ -65,18 +65,18 @@ export function thermalPaths(cpuFolder = "/sys/devices/system/cpu"): readonly st
     .filter((path) => existsSync(path));
 }
 
-/** Settings of the whole host, which root could change without any capability. Docker makes them read-only too. */
+/** Host-wide settings that root could change without any capability. Also read-only in Docker. */
 const readonlyPaths = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /**
- * In a user namespace the runtime cannot create device files, so it mounts the host's. Root could change their owner and
- * mode. A read-only mount prevents that, and still lets a command write to the device.
+ * In a user namespace, the runtime cannot create device nodes and bind-mounts the host's instead. Making them
+ * read-only stops root from changing their owner or mode, while still allowing device I/O.
  */
 const hostDeviceFiles = ["null", "zero", "full", "random", "urandom", "tty"].map((name) => `/dev/${name}`);
 
 const identityMap = [{ containerID: 0, hostID: 0, size: mappedIds }];
 
-/** Devices that every command may use, by major and minor number: null, zero, full, random, urandom, tty, ptmx, pts. */
+/** Major and minor numbers of the default devices: null, zero, full, random, urandom, tty, ptmx, pts. */
 const usualDevices = [
   [1, 3],
   [1, 5],
@@ -89,8 +89,8 @@ const usualDevices = [
 ] as const;
 
 /**
- * Returns the config.json of a container (github.com/opencontainers/runtime-spec, config.md). Throws
- * INVALID_CAPABILITY, INVALID_OPTION, and INVALID_COMMAND for a command that cannot be started.
+ * Builds a container's config.json (github.com/opencontainers/runtime-spec, config.md). Throws
+ * INVALID_CAPABILITY, INVALID_OPTION or INVALID_COMMAND.
  */
 export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
   const { hostname: ownName, domainName } = init.sandbox.info();
@@ -119,9 +119,9 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
         { type: "network", path: init.sandbox.key },
         ...(userNamespace === undefined ? [] : [{ type: "user", path: userNamespace }]),
       ],
-      // The namespace has these maps already, but runc 1.1 does not read them from there.
+      // The namespace already has these mappings, but runc 1.1 requires them in the config too.
       ...(userNamespace !== undefined && { uidMappings: identityMap, gidMappings: identityMap }),
-      // Older runtimes do not support the field `domainname`.
+      // Older runtimes do not support the `domainname` field.
       ...(domainName !== "" && { sysctl: { "kernel.domainname": domainName } }),
       cgroupsPath: facts.cgroup,
       resources: { ...resourcesOf(init.limits ?? {}), devices: deviceRules(privileged, devices) },
@@ -137,8 +137,8 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
 }
 
 /**
- * Checks a container's configuration before its sandbox exists. `initIn` returns the configuration for a given sandbox.
- * Does not check anything that depends on the host's files. Throws as {@link ociConfig} does.
+ * Validates a container's configuration before its sandbox exists, skipping checks that depend on host files.
+ * `initIn` builds the configuration for a given sandbox. Throws the same errors as {@link ociConfig}.
  */
 export function checkContainer(initIn: (sandbox: ContainerInit["sandbox"]) => ContainerInit): void {
   const info = () => ({ containerId: "", hostname: "check", domainName: "" });
@@ -152,7 +152,7 @@ export function checkContainer(initIn: (sandbox: ContainerInit["sandbox"]) => Co
   });
 }
 
-/** Returns the description of the command's process. */
+/** Builds the `process` section of the OCI config. */
 function ociProcess(
   {
     command,
@@ -182,7 +182,8 @@ function ociProcess(
     args: command,
     env: Object.entries(variables).map(([name, value]) => `${name}=${value}`),
     noNewPrivileges,
-    // A user other than root starts without capabilities. Only set-uid programs can use the bounding set then.
+    // A non-root user starts with no capabilities. Only setuid binaries can then gain those in the bounding
+    // set.
     capabilities: {
       bounding: names,
       permitted: user.uid === 0 ? names : [],
@@ -199,16 +200,17 @@ function checkCommand(command: readonly string[], environment: Readonly<Record<s
     throw new WeftError("INVALID_COMMAND", `a NUL character in ${JSON.stringify(unfit)}`);
 }
 
-/** Returns the mounts in the order in which the runtime makes them. Throws INVALID_OPTION. */
+/** Returns the container's mounts in the order the runtime should apply them. Throws INVALID_OPTION. */
 export function mountsOf(
   init: ContainerInit,
   { layers, initProgram, userNamespace }: ContainerFacts,
 ): readonly OciMount[] {
-  const own = (init.mounts ?? []).toSorted((a, b) => a.target.length - b.target.length); // parent folders first
+  const own = (init.mounts ?? []).toSorted((a, b) => a.target.length - b.target.length); // parents first
   const files = init.sandbox.files.filter(({ target }) => !own.some((mount) => mount.target === target));
   const fileOptions = ["nosuid", "nodev", "noexec", ...(init.readOnly === true ? ["ro"] : [])];
   const mounts = [
-    // A new tmpfs at each start, as after a boot. tmpcopyup copies the folders that the layer of / has in /run.
+    // /run is a fresh tmpfs on every start, as after a boot. tmpcopyup seeds it with the root layer's /run
+    // subdirectories.
     ...(init.rootfs === undefined ? [tmpfs("/run", ["nosuid", "nodev", "mode=755", "tmpcopyup"])] : []),
     ...layers
       .filter(({ point }) => point !== "/")
@@ -267,12 +269,12 @@ function ociMount(mount: MountInit): OciMount {
   if (mount.type === "tmpfs")
     return tmpfs(mount.target, ["nosuid", "nodev", "noexec", ...(mount.options ?? [])]);
   const propagation = mount.type === "bind" ? mount.propagation : undefined;
-  // The launcher gives each volume a source. Only a check sees one without.
+  // The launcher assigns every volume a source. It can be missing only during validation.
   const source = mount.source ?? "";
   return bind(source, mount.target, mount.readOnly === true ? readOnlyOptions(source) : [], propagation);
 }
 
-/** Returns the options of a read-only bind mount. Since Linux 5.12, they also cover the mounts below it (mount_setattr(2)). */
+/** Returns read-only bind mount options, which are recursive on Linux 5.12+ (mount_setattr(2)). */
 export function readOnlyOptions(source: string): readonly string[] {
   const isDirectory = existsSync(`${source}/.`); // crun 1.8 rejects rro for a file
   return isDirectory && isKernelSince("5.12") ? ["ro", "rro"] : ["ro"];
@@ -288,7 +290,6 @@ export function bind(
   return { destination, type: "bind", source, options: ["rbind", propagation, ...options] };
 }
 
-/** Returns a new tmpfs. */
 export function tmpfs(destination: string, options: readonly string[]): OciMount {
   return { destination, type: "tmpfs", source: "tmpfs", options };
 }
@@ -304,12 +305,12 @@ function resourcesOf({ memoryBytes, cpus, processes }: LimitsInit) {
   };
 }
 
-/** Returns the rules of the device cgroup. */
+/** Returns the device cgroup rules. */
 export function deviceRules(privileged: boolean, devices: readonly FoundDevice[]) {
   if (privileged) return [{ allow: true, access: "rwm" }];
   return [
     { allow: false, access: "rwm" },
-    // Lets CAP_MKNOD create device files, for example when unpacking an image. Opening them stays forbidden.
+    // Allow CAP_MKNOD to create device nodes, e.g. when unpacking an image. Opening them is still denied.
     { allow: true, type: "c", access: "m" },
     { allow: true, type: "b", access: "m" },
     ...usualDevices.map(([major, minor]) => ({
@@ -330,14 +331,14 @@ function seccompOf({ seccomp, privileged }: ContainerInit, capabilities: readonl
   };
 }
 
-/** The limits of setrlimit(2). */
+/** Resource names from setrlimit(2). */
 const ulimitNames = [
   ..."core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack".split(
     " ",
   ),
 ];
 
-/** Default soft limit of open files, as for systemd's services. Programs that need more can raise it themselves. */
+/** Default soft limit on open files, matching systemd's. Processes can raise it if they need more. */
 const usualOpenFiles = 1024;
 
 function rlimitsOf(asked: readonly UlimitInit[]) {
@@ -354,7 +355,7 @@ function rlimitsOf(asked: readonly UlimitInit[]) {
   return ulimits.map(({ name, soft, hard }) => ({ type: `RLIMIT_${name.toUpperCase()}`, soft, hard }));
 }
 
-/** Returns the hard limit of open files of this process, which it can pass on. */
+/** Returns this process's hard limit on open files, which containers can inherit. */
 function ownOpenFiles(): number {
   const hard = /^Max open files\s+\S+\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1];
   return hard === undefined ? usualOpenFiles : Number(hard);

@@ -1,22 +1,22 @@
-// Node has no stream for conmon's socket, which keeps the borders of messages. Its stream for the master of a terminal blocks the
-// whole process in a write. So weft reads and writes these descriptors by itself.
+// Raw descriptor I/O for cases that Node streams cannot handle. conmon's socket needs message boundaries
+// preserved, and writing to a PTY master through a Node stream blocks the whole process.
 import { closeSync, read, readSync, write, writeSync } from "node:fs";
 import { Writable } from "node:stream";
 import { promisify } from "node:util";
 import type { Clock } from "../core/index.ts";
 
-/** A descriptor. `read` and `write` wait until they can do something, return the number of bytes, and throw Node's errors. */
+/** An open descriptor. `read` and `write` wait until ready, then return a byte count or throw. */
 export interface OpenFile {
   read(buffer: Buffer): Promise<number>;
   write(bytes: Buffer): Promise<number>;
   close(): void;
 }
 
-/** Returns a file whose calls wait in a thread. Node has only four such threads, so a daemon must not use it. */
+/** Uses blocking I/O on Node's thread pool. It has only four threads, so the daemon must not use this. */
 export function blockingFile(fd: number): OpenFile {
   let isClosed = false;
   const openFd = () => {
-    if (isClosed) throw new Error("the file is closed"); // another file may have its number now
+    if (isClosed) throw new Error("the file is closed"); // the fd may have been reused
     return fd;
   };
   return {
@@ -29,15 +29,15 @@ export function blockingFile(fd: number): OpenFile {
   };
 }
 
-/** The longest pause between two attempts of a {@link PolledFile}, in ms. Nobody notices output that is so late. */
+/** Maximum polling interval of a {@link PolledFile}, short enough to be imperceptible. */
 const longestPauseMs = 32;
 
-/** A descriptor with O_NONBLOCK. While it is not ready, each pause is twice as long as the last. */
+/** Polls a descriptor with exponential backoff. The descriptor must have O_NONBLOCK set. */
 export class PolledFile implements OpenFile {
   readonly #fd: number;
   readonly #clock: Pick<Clock, "sleep">;
   #isClosed = false;
-  /** Fires after a write, because a key's echo follows at once. */
+  /** Aborted after each write to wake the reader, since a keystroke is echoed immediately. */
   #written = new AbortController();
 
   constructor(fd: number, clock: Pick<Clock, "sleep">) {
@@ -66,7 +66,7 @@ export class PolledFile implements OpenFile {
 
   async #whenReady(call: () => number): Promise<number> {
     for (let pauseMs = 1; ; ) {
-      if (this.#isClosed) throw new Error("the file is closed"); // another file may have its number now
+      if (this.#isClosed) throw new Error("the file is closed"); // the fd may have been reused
       try {
         return call();
       } catch (error) {
@@ -81,7 +81,7 @@ export class PolledFile implements OpenFile {
   }
 }
 
-/** Returns a stream that writes to a file, at most `mostBytes` at once. It calls `onEnd` after its last write. */
+/** Returns a stream that writes in chunks of up to `mostBytes` and calls `onEnd` when finished. */
 export function writerOf(file: OpenFile, mostBytes: number, onEnd: () => void): Writable {
   const writeAll = async (chunk: Buffer) => {
     for (let at = 0; at < chunk.length; ) at += await file.write(chunk.subarray(at, at + mostBytes));

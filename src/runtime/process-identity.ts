@@ -1,12 +1,12 @@
 import { readFileSync } from "node:fs";
 
-/** Identifies a process, even if a later process or a later boot uses the same pid. Can be stored. */
+/** A serializable process identifier that stays unique across PID reuse and reboots. */
 export interface ProcessIdentity {
-  /** Process id in the host's PID namespace. */
+  /** The PID in the host's PID namespace. */
   readonly pid: number;
   /** Start time in clock ticks since boot: field 22 of proc_pid_stat(5). */
   readonly startTicks: number;
-  /** The boot in which the process started: /proc/sys/kernel/random/boot_id. */
+  /** The value of /proc/sys/kernel/random/boot_id when the process started. */
   readonly bootId: string;
 }
 
@@ -17,19 +17,19 @@ function bootId(): string {
   return ownBoot;
 }
 
-/** Returns the identity of a running process or a zombie. Throws Node's ENOENT or ESRCH when there is none. */
+/** Returns the identity of a running or zombie process. Throws ENOENT or ESRCH if it does not exist. */
 export function identityOf(pid: number): ProcessIdentity {
   return { pid, startTicks: statOf(pid).startTicks, bootId: bootId() };
 }
 
-/** The state of a process. `waitStatus` has the format of wait(2). */
+/** The state of a process. `waitStatus` is encoded as in wait(2). */
 export type ProcessState =
   | { readonly state: "running" }
-  /** The process has ended, and its parent has not reaped it yet. */
+  /** The process has exited but has not been reaped yet. */
   | { readonly state: "zombie"; readonly waitStatus: number }
   | { readonly state: "gone" };
 
-/** Returns the state of a process. The state is also "gone" when another process has the pid now. */
+/** Returns the state of a process. Reports "gone" if the PID has been reused. */
 export function processState(identity: ProcessIdentity): ProcessState {
   if (identity.bootId !== bootId()) return { state: "gone" };
   try {
@@ -43,7 +43,7 @@ export function processState(identity: ProcessIdentity): ProcessState {
 
 function statOf(pid: number): { readonly startTicks: number; readonly waitStatus: number | undefined } {
   const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-  // Field 2 is the program's name in parentheses. The name may contain spaces and parentheses.
+  // Field 2 is the process name in parentheses, and may itself contain spaces and parentheses.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return {
     startTicks: Number(fields[22 - 3]),

@@ -2,21 +2,21 @@ import { accessSync, constants } from "node:fs";
 import { delimiter, join } from "node:path";
 import { WeftError } from "../core/index.ts";
 
-/** Paths of the programs that run containers. */
+/** Paths of the binaries needed to run containers. */
 export interface Programs {
-  /** An OCI runtime. It creates a container's namespaces and mounts, sets its limits, and starts its command. */
+  /** The OCI runtime, which sets up a container's namespaces, mounts and limits and starts it. */
   readonly runtime: string;
-  /** conmon. It keeps a container's log, its terminal and its exit status. */
+  /** conmon, which manages a container's log and terminal and records its exit code. */
   readonly monitor: string;
 }
 
-/** runc first, because Debian 12's crun refuses hosts that mount cgroups of both versions. */
+/** Prefer runc, because Debian 12's crun does not support hybrid cgroup v1/v2 hosts. */
 const runtimes = ["runc", "crun"] as const;
 
-/** Folders where Debian, Fedora and others install these programs. They are searched after PATH. */
+/** Standard install locations on Debian, Fedora and other distributions. Searched after PATH. */
 const usualFolders = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/usr/libexec/podman"];
 
-/** Finds the programs that run containers. Throws RUNTIME_MISSING with the names of the missing packages. */
+/** Locates the OCI runtime and conmon. Throws RUNTIME_MISSING, listing the packages to install. */
 export function findPrograms(): Programs {
   const runtime = installedRuntime();
   const monitor = findProgram("conmon");
@@ -37,13 +37,13 @@ function installedRuntime(): string | undefined {
   return runtimes.map(findProgram).find((path) => path !== undefined);
 }
 
-/** Returns the path of a program, or undefined when it is not installed. */
+/** Returns the path of a binary, or undefined if it is not installed. */
 export function findProgram(name: string): string | undefined {
   const folders = [...(process.env.PATH ?? "").split(delimiter).filter((one) => one !== ""), ...usualFolders];
   return findExecutable(name, folders);
 }
 
-/** Returns the path of an executable file in the first of `folders` that has it, or undefined. */
+/** Searches `folders` in order for an executable. Returns undefined if there is none. */
 export function findExecutable(name: string, folders: readonly string[]): string | undefined {
   return folders
     .map((folder) => join(folder, name))

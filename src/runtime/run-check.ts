@@ -13,8 +13,9 @@ const maxSweeps = 3;
 const throttle = { bytes: 256 * 1024, bytesPerChunk: 2048, pauseMs: 100 };
 
 /**
- * Runs a health check and returns its exit code, or null if that is unknown. `start` must add `marker` to the check's
- * environment. Rejects if `signal` fires first. Either way, it settles only after killing the check's processes.
+ * Runs a health check and returns its exit code, or null if that is unknown. `start` must add `marker` to the
+ * check's environment. Rejects if `signal` fires first. Either way, it settles only after killing the check's
+ * processes.
  */
 export async function runCheck(
   containerPid: number,
@@ -34,7 +35,7 @@ export async function runCheck(
   const findLeader = async () => (leader ??= await check.pid());
   try {
     for (let sweeps = 0; !signal.aborted; ) {
-      await clock.sleep(pollMs, exited.signal).catch(() => {}); // the exit cuts it short
+      await clock.sleep(pollMs, exited.signal).catch(() => {}); // aborted on exit
       if (exited.signal.aborted) return await check.exitStatus();
       // runc withholds the exit code while a background process holds the check's output open.
       const pid = await findLeader();

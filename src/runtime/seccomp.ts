@@ -17,25 +17,30 @@ interface SyscallRule {
   readonly args?: readonly unknown[];
 }
 
-/** Error numbers of errno(3). */
 const EPERM = 1;
 const ENOSYS = 38;
 
-/** The architectures whose system calls this machine supports, including 32-bit programs. */
+/** The seccomp architectures for each CPU type, including its 32-bit ABIs. */
 const architectures: Readonly<Record<string, readonly string[]>> = {
   x64: ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
   arm64: ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
 };
 
-/** CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID and NEWNET of clone(2). */
+/** The clone(2) flags CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID and NEWNET. */
 const namespaceFlags = 0x7e02_0000;
-/** Address families from AF_ALG on are denied, except AF_XDP. One of them is AF_VSOCK, which leads from a VM to its hypervisor. */
+/**
+ * Address families from AF_ALG up are denied, except AF_XDP. This includes AF_VSOCK, which can reach a VM's
+ * hypervisor.
+ */
 const AF_ALG = 38;
 const AF_XDP = 44;
-/** PER_LINUX and PER_LINUX32, both also with UNAME26, and the query of personality(2). Other flags weaken exploit mitigations. */
+/**
+ * Allowed personality(2) values: PER_LINUX and PER_LINUX32, with or without UNAME26, and the query value.
+ * Other flags weaken exploit mitigations.
+ */
 const personalities = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 
-/** Returns the default filter, an allowlist. `capabilities` are the container's, without `CAP_`. */
+/** Builds the default allowlist filter for a container's capabilities (named without `CAP_`). */
 export function defaultSeccomp(capabilities: readonly string[]): SeccompFilter {
   const action = "SCMP_ACT_ALLOW";
   const allowIf = (name: string, comparison: "EQ" | "LT" | "MASKED_EQ", value: number): SyscallRule => ({
@@ -45,7 +50,8 @@ export function defaultSeccomp(capabilities: readonly string[]): SeccompFilter {
   });
   const withoutNamespaces = [
     allowIf("clone", "MASKED_EQ", namespaceFlags), // the masked flags must equal 0
-    // A filter cannot read the flags of clone3, which are in memory. After ENOSYS, libraries use clone instead.
+    // seccomp cannot inspect clone3's flags, which are passed by pointer. ENOSYS makes libc fall back to
+    // clone.
     { names: ["clone3"], action: "SCMP_ACT_ERRNO", errnoRet: ENOSYS },
   ];
   return {
@@ -67,7 +73,7 @@ function ownArchitectures(): Pick<SeccompFilter, "architectures"> {
   return known === undefined ? {} : { architectures: known };
 }
 
-/** A condition of a rule in Docker's format: the capabilities, architectures and kernel versions that it applies to. */
+/** Restricts a rule in a Docker profile to certain capabilities, architectures or kernel versions. */
 interface Condition {
   readonly caps?: readonly string[];
   readonly arches?: readonly string[];
@@ -75,14 +81,14 @@ interface Condition {
 }
 
 interface ConditionalRule extends SyscallRule {
-  /** The older form of `names`, for a single call. */
+  /** Legacy form of `names`, for a single system call. */
   readonly name?: string;
   readonly includes?: Condition;
   readonly excludes?: Condition;
 }
 
 /**
- * Parses a filter from JSON, in the OCI's format or in Docker's. Rules in Docker's format can have conditions (moby:
+ * Parses a JSON seccomp profile in OCI or Docker format. Docker's format adds conditional rules (moby:
  * profiles/seccomp/seccomp.go). Throws INVALID_OPTION.
  */
 export function parseSeccomp(text: string, capabilities: readonly string[]): SeccompFilter {
@@ -147,7 +153,7 @@ function dockerArch(): string {
   return names[process.arch] ?? process.arch;
 }
 
-/** Whether the running kernel has at least this version, such as `5.12`. */
+/** Whether the running kernel is at least the given version, such as `5.12`. */
 export function isKernelSince(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [ownMajor = 0, ownMinor = 0] = os.release().split(".").map(Number.parseFloat);

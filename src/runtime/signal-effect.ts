@@ -2,29 +2,29 @@ import { readdirSync, readFileSync } from "node:fs";
 import os from "node:os";
 import { systemClock } from "../core/index.ts";
 
-/** Signals whose default action does not end a process (signal(7)). */
+/** Signals whose default action does not terminate the process (signal(7)). */
 export const harmless: ReadonlySet<number> = new Set(
   (["SIGCHLD", "SIGCONT", "SIGSTOP", "SIGTSTP", "SIGTTIN", "SIGTTOU", "SIGURG", "SIGWINCH"] as const).map(
     (name) => os.constants.signals[name],
   ),
 );
 
-/** A snapshot of a process: the texts of /proc/PID/status and of /proc/PID/task/TID/syscall for each thread. */
+/** The contents of /proc/PID/status and of each thread's /proc/PID/task/TID/syscall. */
 export interface ProcessSnapshot {
   readonly status: string;
   readonly calls: readonly string[];
 }
 
 /**
- * The effect of a signal on an ordinary process. "ends": the default action ends the process. "reaches": the process
- * handles, ignores or survives the signal. "blocked": the process blocks the signal at the moment.
+ * How a signal affects an ordinary process: it terminates it ("ends"), is handled, ignored or nonfatal
+ * ("reaches"), or is currently masked ("blocked").
  */
 export type SignalEffect = "ends" | "reaches" | "blocked";
 
 /**
- * Returns the effect that a signal would have on an ordinary process in this state. For process 1 of a PID namespace,
- * the kernel discards exactly the signals with the effect "ends". A process in sigwait(3) counts as "blocked", because
- * its status does not show the signals that it waits for as blocked.
+ * Predicts a signal's effect on an ordinary process in this state. For PID 1, the kernel discards exactly the
+ * signals classified as "ends". A process in sigwait(3) counts as "blocked", because its status omits the
+ * awaited signals from the blocked mask.
  */
 export function signalEffect(snapshot: ProcessSnapshot, signal: number): SignalEffect {
   if (harmless.has(signal)) return "reaches";
@@ -34,14 +34,14 @@ export function signalEffect(snapshot: ProcessSnapshot, signal: number): SignalE
   return isIn("SigBlk") || snapshot.calls.some(isSigwait) ? "blocked" : "ends";
 }
 
-/** Some programs block all signals for a moment while they start another program. The check is repeated for 50 ms. */
+/** Retry for up to 50 ms, because some processes briefly block all signals while spawning a child. */
 const maxChecks = 10;
 const checkIntervalMs = 5;
 
-/** Whether a signal would end the process `pid` if it were not process 1 of its PID namespace. */
+/** Whether a signal would terminate the process if it were not PID 1 in its namespace. */
 export async function wouldEnd(pid: number, signal: number): Promise<boolean> {
   for (let checks = 0; checks < maxChecks; checks++) {
-    // Two snapshots, because the files of one snapshot are not read at the same moment.
+    // Take two snapshots, because reading the files is not atomic.
     const effects = [signalEffect(snapshotOf(pid), signal), signalEffect(snapshotOf(pid), signal)];
     if (effects.includes("reaches")) return false;
     if (!effects.includes("blocked")) return true;
@@ -55,7 +55,7 @@ function signalSet(status: string, field: string): bigint {
   return BigInt(`0x${hex ?? "0"}`);
 }
 
-/** System call numbers of rt_sigtimedwait, by Node's name of the architecture. Newer architectures all use 137. */
+/** The rt_sigtimedwait syscall number for each `process.arch`. Newer architectures all use 137. */
 const sigwaitNumbers: Readonly<Record<string, string>> = {
   x64: "128",
   arm: "177",
@@ -69,7 +69,7 @@ function isSigwait(call: string): boolean {
   return call.startsWith(`${sigwaitNumber} `);
 }
 
-/** Returns a snapshot without any signal handlers when the process has been reaped. */
+/** If the process has been reaped, the snapshot is empty and shows no signal handlers. */
 function snapshotOf(pid: number): ProcessSnapshot {
   const status = textOf(`/proc/${pid}/status`);
   const calls = threadsOf(pid).map((thread) => textOf(`/proc/${pid}/task/${thread}/syscall`));
@@ -80,7 +80,7 @@ function threadsOf(pid: number): string[] {
   try {
     return readdirSync(`/proc/${pid}/task`);
   } catch {
-    return []; // the process has ended
+    return []; // the process exited
   }
 }
 
@@ -88,6 +88,6 @@ function textOf(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {
-    return ""; // the process or thread has ended, or the kernel has no such file
+    return ""; // the process or thread exited, or the kernel has no such file
   }
 }

@@ -3,7 +3,7 @@ import { WeftError } from "../core/index.ts";
 
 const numbers: Readonly<Record<string, number>> = os.constants.signals;
 
-/** The real-time signals of glibc (signal(7)). Node has no names for them. */
+/** glibc's real-time signal range (signal(7)), for which Node has no names. */
 const firstRealTime = 34;
 const lastRealTime = 64;
 

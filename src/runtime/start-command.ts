@@ -6,11 +6,11 @@ const maxChecks = 500;
 const checkIntervalMs = 2;
 
 /**
- * Calls `start` and waits until `process` executes the command. An OCI runtime reports the start a moment too early. A
- * signal in that moment would reach the runtime's own program, and never the command.
+ * Calls `start` and waits until `process` has exec'd the container's command. OCI runtimes report the start
+ * slightly early, and a signal sent in that window would go to the runtime's init and be lost.
  *
- * The start shows as a change of the process's command line. If the command line of the command is the same as the
- * runtime's, the wait ends after one second. It also ends when the process does.
+ * The exec is detected by a change in /proc/PID/cmdline. The wait also ends if the process exits, or after
+ * one second in case both command lines are identical.
  */
 export async function startCommand(
   process: ProcessIdentity,
@@ -18,7 +18,7 @@ export async function startCommand(
   clock: Pick<Clock, "sleep">,
 ): Promise<void> {
   const before = commandLineOf(process);
-  const isCommand = () => ![before, ""].includes(commandLineOf(process)); // also empty while the program changes
+  const isCommand = () => ![before, ""].includes(commandLineOf(process)); // briefly empty during exec
   await start();
   for (let checks = 0; checks < maxChecks && !isCommand(); checks++) {
     if (processState(process).state !== "running") return;
@@ -26,7 +26,7 @@ export async function startCommand(
   }
 }
 
-/** Returns the command line of a process, or an empty text when the process has ended. */
+/** Returns a process's command line, or an empty string if it has exited. */
 function commandLineOf({ pid }: ProcessIdentity): string {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, "utf8");

@@ -1,8 +1,8 @@
 import { type ErrorCode, WeftError } from "../core/index.ts";
 
-/** Messages of runc and crun for a command that cannot be started, with weft's error codes. */
+/** Maps runc and crun startup error messages to weft error codes. */
 const reasons: readonly (readonly [RegExp, ErrorCode])[] = [
-  [/^(?!.*cgroup).*no space left on device/is, "DISK_FULL"], // for a cgroup it means a limit, not the disk
+  [/^(?!.*cgroup).*no space left on device/is, "DISK_FULL"], // cgroup ENOSPC is a limit, not a full disk
   [/chdir to cwd|^chdir `/, "INVALID_COMMAND"],
   [/executable file .*not found|exec: .*no such file or directory/s, "COMMAND_NOT_FOUND"],
   [
@@ -11,7 +11,7 @@ const reasons: readonly (readonly [RegExp, ErrorCode])[] = [
   ],
 ];
 
-/** Converts the output of an OCI runtime that did not start `program` to an error. */
+/** Converts the output of an OCI runtime that failed to start `program` into a WeftError. */
 export function startError(printed: string, program?: string): WeftError {
   const message = loggedMessage(printed).replace(
     /^(?:(?:runc|container|OCI runtime)[a-z ]*(?:failed|error)?: )+/i,
@@ -24,7 +24,7 @@ export function startError(printed: string, program?: string): WeftError {
   return new WeftError(code, `${message}${advice}`);
 }
 
-/** Returns a program's last line without the log fields that runc and skopeo add: `time="…" level=error msg="…"`. */
+/** Extracts the message from the last runc or skopeo log line (`time="…" level=error msg="…"`). */
 export function loggedMessage(printed: string): string {
   const line = printed.trim().split("\n").at(-1) ?? "";
   const quoted = /msg="((?:[^"\\]|\\.)*)"/.exec(line)?.[1];
@@ -41,7 +41,7 @@ const escapes: Readonly<Record<string, string>> = {
   v: "\v",
 };
 
-/** Decodes the text of Go's strconv.Quote. JSON.parse does not support `\a`, `\v`, `\x01` and `\U000e0001`. */
+/** Decodes Go's strconv.Quote escapes. JSON.parse cannot handle `\a`, `\v`, `\x01` or `\U000e0001`. */
 function unquoted(text: string): string {
   return text.replaceAll(
     /\\(?:x(..)|u(.{4})|U(.{8})|(.))/g,

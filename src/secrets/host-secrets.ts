@@ -14,10 +14,10 @@ import type { StoreReader } from "../store/index.ts";
 import { dataTable, type SecretKind, type SecretRecord } from "./records.ts";
 import { deleteSecret, findSecret, latestSecrets, putSecret } from "./secrets.ts";
 
-/** Returns the names of the services that have a secret or a config. */
+/** Returns the names of the services that use a secret or config. */
 type UsersOf = (reader: StoreReader, secret: Pick<SecretRecord, "kind" | "name">) => readonly string[];
 
-/** The operations on the cluster's secrets, or on its configs. They need a manager. */
+/** Implements the API operations for cluster secrets or configs. Available only on managers. */
 export class HostSecrets implements SecretOperations {
   readonly #kind: SecretKind;
   readonly #node: Pick<ClusterNode, "manager">;

@@ -1,4 +1,4 @@
-// The cluster's secrets and configs. Managers keep them, and a node has in memory those that its tasks need.
+// Cluster secrets and configs. Managers store them, and each node keeps only those its tasks need, in memory.
 // Start with secrets.ts, then secret-files.ts.
 // May import: cluster, api, cnm, kernel, store, core.
 

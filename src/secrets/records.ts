@@ -1,39 +1,40 @@
-// No node gets a copy of these tables, because a node writes its copies to its disk. It asks for what a task needs.
+// These tables are not replicated to workers, which would write them to disk. Nodes fetch what each task
+// needs on demand.
 
 import { z } from "zod";
 import { AuthConfig } from "../api/index.ts";
 import { type ClusterFeature, ClusterTable } from "../cluster/index.ts";
 import { arrayOf, IdText, mapOf, recordOf } from "../store/index.ts";
 
-/** A config is a secret whose data users can read again. Both kinds have their own names. */
+/** A config is like a secret, but its data can be read back. Each kind has its own set of names. */
 const SecretKind = z.enum(["secret", "config"]);
 export type SecretKind = z.infer<typeof SecretKind>;
 
-/** One version of a secret or a config. It never changes, so a rollback gets the former data. */
+/** One version of a secret or config. Its data is immutable, so a rollback gets the previous data. */
 const SecretRecord = recordOf({
   id: IdText,
   kind: SecretKind,
   name: z.string(),
-  /** Counts the versions of this name from 1. */
+  /** The version number for this name, starting at 1. */
   version: z.number(),
   labels: mapOf(z.string()),
-  /** In ms since 1970. */
+  /** Unix time in milliseconds. */
   created: z.number(),
 });
 export type SecretRecord = z.infer<typeof SecretRecord>;
 
-/** The versions by their ids. */
+/** Secret and config versions, keyed by ID. */
 export const secretTable = new ClusterTable({ name: "secrets", schema: SecretRecord, audience: "managers" });
 
-/** The data of each version in base64, by its id. Lists do not read it. */
+/** Base64 data, keyed by version ID. Stored separately so that listing does not read it. */
 export const dataTable = new ClusterTable({ name: "secret-data", schema: z.string(), audience: "managers" });
 
-/** The logins with which the nodes pull a service's images, by the service's id. */
+/** Registry credentials for pulling a service's images, keyed by service ID. */
 export const loginTable = new ClusterTable({
   name: "logins",
   schema: arrayOf(AuthConfig),
   audience: "managers",
 });
 
-/** What secrets add to a cluster. The services have the route to them, because only a task entitles a node to a secret. */
+/** Registers the secret tables. The fetch RPC lives in services, since access is granted per task. */
 export const secretFeature: ClusterFeature = { tables: [secretTable, dataTable, loginTable] };

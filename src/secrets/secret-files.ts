@@ -6,7 +6,7 @@ import { type Id, isId } from "../core/index.ts";
 import { isMountPoint, sys } from "../kernel/index.ts";
 import { IdText, recordOf } from "../store/index.ts";
 
-/** A file in which a task finds a version of a secret or a config. */
+/** Describes the file through which a secret or config version is mounted into a task. */
 export const SecretFile = recordOf({
   secret: IdText,
   target: z.string(),
@@ -17,23 +17,24 @@ export const SecretFile = recordOf({
 export type SecretFile = z.infer<typeof SecretFile>;
 
 /**
- * The secrets and configs of a node's tasks. They are on a ramfs, because a tmpfs could be swapped to a disk. Each task has a folder, and
- * gets its files as bind mounts, whichever executor runs it. So the files also outlive the daemon, but not the host.
+ * Stores the secret and config files for a node's tasks on a ramfs, which unlike tmpfs is never swapped to
+ * disk. Each task has its own directory and receives the files as bind mounts, regardless of the executor.
+ * The files survive a daemon restart but not a reboot.
  */
 export class SecretFiles {
   readonly #folder: string;
 
-  /** `root` is the controller's root folder. A purge unmounts everything below its folder `run`. */
+  /** `root` is the controller's data directory. A purge unmounts everything under its `run` directory. */
   constructor(root: string) {
     this.#folder = join(root, "run/secrets");
   }
 
-  /** Returns the ids of the tasks that have files. */
+  /** Returns the IDs of the tasks that have secret files. */
   tasks(): readonly string[] {
     return existsSync(this.#folder) ? readdirSync(this.#folder) : [];
   }
 
-  /** Writes a task's files anew, and returns their mounts. Throws the errors of `fetch`, and KernelError. */
+  /** Replaces a task's files and returns their mounts. Throws KernelError or any error from `fetch`. */
   async write(
     task: Id,
     files: readonly SecretFile[],
@@ -41,7 +42,7 @@ export class SecretFiles {
   ): Promise<readonly Mount[]> {
     if (files.length === 0) return [];
     mkdirSync(this.#folder, { recursive: true });
-    // Without noexec, because a config may be a script.
+    // Omit noexec, because a config may be a script.
     if (!isMountPoint(this.#folder))
       sys.mount("weft", this.#folder, "ramfs", sys.MS_NOSUID | sys.MS_NODEV, "mode=0700");
     this.remove(task);
@@ -57,7 +58,7 @@ export class SecretFiles {
     return mounts;
   }
 
-  /** Removes a task's files, if it has any. `task` may be any text, because anybody can give a container the label of a task. */
+  /** Removes a task's files, if any. `task` is untrusted, since anyone can set a container's task label. */
   remove(task: string): void {
     if (isId(task)) rmSync(join(this.#folder, task), { recursive: true, force: true });
   }

@@ -5,16 +5,16 @@ import { type Clock, deepEqual, findByPrefix, type Id, stackLabel, WeftError } f
 import type { StoreReader, Transaction } from "../store/index.ts";
 import { dataTable, type SecretKind, type SecretRecord, secretTable } from "./records.ts";
 
-/** What a new version needs besides the records. */
+/** Dependencies for creating a secret version. */
 export interface SecretParts {
   readonly clock: Pick<Clock, "now">;
   readonly newId: () => Id;
 }
 
-/** The most bytes of a secret and of a config. Docker has the same limits. */
+/** Maximum secret and config sizes, matching Docker's limits. */
 const mostBytes = { secret: 500 * 1024, config: 1000 * 1024 } as const;
 
-/** Returns the latest version of each secret, or of each config, by their names. */
+/** Returns the latest version of each secret or config, sorted by name. */
 export function latestSecrets(reader: StoreReader, kind: SecretKind): readonly SecretRecord[] {
   const versions = secretTable.list(reader).filter((secret) => secret.kind === kind);
   const latest = new Map(
@@ -23,7 +23,7 @@ export function latestSecrets(reader: StoreReader, kind: SecretKind): readonly S
   return [...latest.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** Finds the latest version of a name, or a version by the beginning of its id. Throws SECRET_NOT_FOUND and AMBIGUOUS_ID. */
+/** Finds a secret by name (latest version) or ID prefix. Throws SECRET_NOT_FOUND or AMBIGUOUS_ID. */
 export function findSecret(reader: StoreReader, kind: SecretKind, reference: string): SecretRecord {
   const named = latestSecrets(reader, kind).find(({ name }) => name === reference);
   if (named !== undefined) return named;
@@ -42,8 +42,8 @@ function notFound(kind: SecretKind, name: string): WeftError {
 }
 
 /**
- * Creates a secret or a config. Only a `stack` can change its own ones: other data then becomes a new version. Throws INVALID_NAME,
- * INVALID_REQUEST and SECRET_EXISTS.
+ * Creates a secret or config. An existing one can be updated only by the stack that owns it, in which case
+ * changed data becomes a new version. Throws INVALID_NAME, INVALID_REQUEST or SECRET_EXISTS.
  */
 export function putSecret(
   transaction: Transaction,
@@ -65,7 +65,7 @@ export function putSecret(
     );
   if (latest !== undefined && dataTable.get(transaction, latest.id) === Data) {
     if (deepEqual(labels, latest.labels)) return { id: latest.id, action: "unchanged" };
-    secretTable.put(transaction, latest.id, { ...latest, labels }); // no task sees the labels
+    secretTable.put(transaction, latest.id, { ...latest, labels }); // tasks never see labels
     return { id: latest.id, action: "updated" };
   }
   const id = newId();
@@ -92,7 +92,7 @@ function checkData(kind: SecretKind, base64: string): void {
     );
 }
 
-/** Deletes all versions of a name. Throws SECRET_IN_USE if `users` has a service. */
+/** Deletes all versions of a secret or config. Throws SECRET_IN_USE if any service uses it. */
 export function deleteSecret(
   transaction: Transaction,
   { kind, name }: SecretRecord,
@@ -106,13 +106,13 @@ export function deleteSecret(
   deleteVersions(transaction, (secret) => secret.kind === kind && secret.name === name);
 }
 
-/** Deletes the versions that have a successor, unless their ids are among the `needed` ones. */
+/** Deletes superseded versions, except for the IDs returned by `needed`. */
 export function forgetOldVersions(
   transaction: Transaction,
   needed: () => ReadonlySet<string | undefined>,
 ): void {
   const latest = [...latestSecrets(transaction, "secret"), ...latestSecrets(transaction, "config")];
-  if (latest.every(({ version }) => version === 1)) return; // the usual case needs no look at the services
+  if (latest.every(({ version }) => version === 1)) return; // fast path that avoids scanning the services
   const kept = new Set([...latest.map(({ id }) => id), ...needed()]);
   deleteVersions(transaction, ({ id }) => !kept.has(id));
 }
@@ -124,7 +124,7 @@ function deleteVersions(transaction: Transaction, goes: (secret: SecretRecord) =
   }
 }
 
-/** Returns references with the id of a version, and with an absolute target. Throws SECRET_NOT_FOUND. */
+/** Resolves each reference to a version ID and an absolute target path. Throws SECRET_NOT_FOUND. */
 export function resolveReferences(
   reader: StoreReader,
   kind: SecretKind,
@@ -132,7 +132,7 @@ export function resolveReferences(
 ): SecretReference[] {
   return references.map((reference) => {
     const { Name, Id, Target } = reference;
-    // A service may roll back to a secret that its user has removed and created again.
+    // Fall back to the name, because a service may roll back to a secret that was deleted and recreated.
     const secret =
       secretTable.list(reader).find(({ id }) => id === Id) ??
       latestSecrets(reader, kind).find(({ name }) => name === Name);

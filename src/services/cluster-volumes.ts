@@ -1,4 +1,4 @@
-// The operations that ask all nodes for their volumes. storage.ts explains bindings and claims.
+// Volume operations that query every node. See storage.ts for bindings and claims.
 
 import type {
   ClusterVolume,
@@ -33,7 +33,7 @@ const allNodes = { nodes: "all", silenceMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
 const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
 
-/** Looks for existing copies of the volumes that services are not bound to yet. Asks no node if there are none. */
+/** Finds existing copies of the services' unbound volumes. Sends no RPCs if all are bound. */
 export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<Claims> {
   const users = new Map<string, ServiceSpec>();
   for (const spec of specs)
@@ -43,7 +43,7 @@ export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]):
   return survey(node, users);
 }
 
-/** `users` has a service for each volume name. A copy counts only in the engine that would run this service. */
+/** `users` maps volume names to services. Only copies in the service's container engine count. */
 async function survey(
   { manager, questions }: ClusterNode,
   users: ReadonlyMap<string, ServiceSpec | undefined>,
@@ -72,7 +72,7 @@ async function survey(
   return new Map(names.map((name) => [name, claimsFor(name)]));
 }
 
-/** Lists each node's volumes, and the bound volumes that no node has reported. Throws NOT_A_MANAGER and INVALID_OPTION. */
+/** Lists volumes per node, including missing bound ones. Throws NOT_A_MANAGER or INVALID_OPTION. */
 export async function listVolumes(
   { manager, questions }: ClusterNode,
   filters: Filters,
@@ -112,8 +112,9 @@ export async function listVolumes(
 }
 
 /**
- * Removes a volume's bindings on one node. Its tasks then go to another node that has the volume, or start with an empty one. Throws
- * INVALID_NAME, VOLUME_NOT_FOUND, VOLUME_CONFLICT if the old or the new node is ambiguous, and VOLUME_IN_USE.
+ * Unbinds a volume from a node. Its tasks then move to another node that has the volume, or start with an
+ * empty one. Throws INVALID_NAME, VOLUME_NOT_FOUND, VOLUME_IN_USE, or VOLUME_CONFLICT if the source or target
+ * node is ambiguous.
  */
 export async function releaseVolume(
   node: ClusterNode,
@@ -144,7 +145,7 @@ export async function releaseVolume(
   await store.transact(
     (transaction) => {
       putClaims(transaction, new Map([[name, claims]]));
-      // With an explicit choice the bindings move, so that no constraint can send a task to another copy.
+      // With an explicit target, move the bindings so that no constraint can select another copy.
       const target = claimants(transaction, name, "data").find(({ hostname }) => hostname === move.to);
       for (const binding of bindingTable.find(transaction, "volume", name)) {
         if (binding.node.id !== holder.id) continue;
@@ -162,7 +163,7 @@ export async function releaseVolume(
           if (task.node === undefined)
             taskTable.put(transaction, taskKey(task), { ...task, spec: { ...spec, notBefore: 0 } });
           if (task.node !== holder.id || spec.desiredState !== "running") continue;
-          // No task may continue to write there, because nothing would keep its replacement with that data.
+          // Tasks must stop writing to the released copy, since their replacements would not see that data.
           if (mayReturn(task) || spec.isHeld)
             taskTable.put(transaction, taskKey(task), {
               ...task,
@@ -174,7 +175,7 @@ export async function releaseVolume(
               `volume ${name} is in use by task ${task.name}. Run weft service scale ${service.spec.Name}=0 first`,
             );
         }
-      // A service with several volumes is released one volume at a time, so only an unclear choice of copy is an error here.
+      // A service's volumes are released one at a time, so only fail here if the copy is ambiguous.
       if (copies.length === 0)
         for (const service of affected) refuseUncheckedNodes(transaction, service, name);
       if (copies.length > 1) for (const service of affected) checkVolumePlacement(transaction, service);
@@ -184,7 +185,10 @@ export async function releaseVolume(
   return { Node: holder.hostname, Copies: copies, ReleasedCopies: nodesWith("released") };
 }
 
-/** Marks the copies that a release leaves behind. Throws VOLUME_NOT_FOUND, and VOLUME_CONFLICT if the operator has to choose a copy. */
+/**
+ * Marks the abandoned copies as released. Throws VOLUME_NOT_FOUND, or VOLUME_CONFLICT if the operator must
+ * choose a copy.
+ */
 function claimsAfterRelease(
   reader: StoreReader,
   volume: string,
@@ -223,7 +227,7 @@ function claimsAfterRelease(
   });
 }
 
-/** Returns the node that keeps a volume's tasks, by a binding or else by a claim. */
+/** Returns the node a volume's tasks are pinned to, by binding or, failing that, by claim. */
 function findHolder(reader: StoreReader, volume: string, wanted: string | undefined): Binding["node"] {
   const isWanted = ({ id, hostname }: Binding["node"]) =>
     wanted === undefined || hostname === wanted || (wanted.length >= 12 && id.startsWith(wanted));

@@ -1,7 +1,7 @@
 import type { ServiceSpec } from "../api/index.ts";
 import { type IpAddress, parseAddress } from "../core/index.ts";
 
-/** Returns the addresses that a service's only task has to have: on one network, or on all. Throws INVALID_ADDRESS. */
+/** Returns a single-task service's static IPs on `network`, or on all. Throws INVALID_ADDRESS. */
 export function taskAddresses(
   { Networks }: Pick<ServiceSpec["Container"], "Networks">,
   network?: string,
@@ -11,7 +11,7 @@ export function taskAddresses(
     .map(parseAddress);
 }
 
-/** Returns the VIPs that the user has chosen for a service. Throws INVALID_ADDRESS. */
+/** Returns a service's user-specified VIPs. Throws INVALID_ADDRESS. */
 export function fixedVips({ FixedVIPs = [] }: Pick<ServiceSpec, "FixedVIPs">): readonly IpAddress[] {
   return FixedVIPs.map(parseAddress);
 }

@@ -3,8 +3,8 @@ import type { ClusterNetwork } from "../cluster/index.ts";
 import { compareGateways } from "../cnm/index.ts";
 
 /**
- * Returns the network of a task's default route. The task answers the outside by this route, so the routing mesh reaches it only
- * there. Undefined if the task has only internal networks.
+ * Returns the network that provides a task's default route, or undefined if all are internal. Replies to
+ * external clients take this route, so the routing mesh must use the same network.
  */
 export function gatewayNetworkOf(
   { Networks }: Pick<ServiceSpec["Container"], "Networks">,
@@ -19,7 +19,7 @@ export function gatewayNetworkOf(
   return ranks.sort(compareGateways)[0]?.network;
 }
 
-/** Whether a network gives its sandboxes a default route. A macvlan network knows its router only from the user. */
+/** Whether a network provides a default route. For macvlan, the user must specify a gateway. */
 export function hasWayOut({ internal, driver, subnets }: ClusterNetwork): boolean {
   return !internal && (driver !== "macvlan" || subnets.some(({ gateway }) => gateway !== undefined));
 }

@@ -49,10 +49,10 @@ import { prunePolicies, removeStack } from "./remove-stack.ts";
 import { findTasks, SentTasks } from "./task-list.ts";
 import { tasksCalled } from "./task-names.ts";
 
-/** A listing looks at about so many tasks in one turn of the event loop. */
+/** Roughly how many tasks a service listing processes per event-loop iteration. */
 const tasksPerTurn = 20_000;
 
-/** The operations on the services of the cluster. They need a manager. */
+/** Implements the service and stack API operations. Only works on a manager. */
 export class HostServices implements ServiceOperations {
   readonly #node: ClusterNode;
   readonly #clock: Clock;
@@ -90,7 +90,7 @@ export class HostServices implements ServiceOperations {
       .all()
       .filter((service) => passes({ ...service, name: service.spec.Name }))
       .sort((a, b) => (a.spec.Name < b.spec.Name ? -1 : 1));
-    // The status of a service needs a look at its tasks.
+    // Work in batches, since computing a service's status scans its tasks.
     const views: Service[] = [];
     for await (const slice of inSlices(
       found,
@@ -102,7 +102,7 @@ export class HostServices implements ServiceOperations {
 
   async service(reference: string): Promise<Service> {
     const services = this.#services;
-    return this.#views([services.find(reference)])[0] as Service; // one view for each service
+    return this.#views([services.find(reference)])[0] as Service; // one view per service
   }
 
   async tasks(reference: string): Promise<readonly Task[]> {
@@ -148,7 +148,7 @@ export class HostServices implements ServiceOperations {
     };
     const tasks = services.index.tasksOf(request.service);
     for await (const line of serviceLogs(this.#node.manager, tasks, this.#node.questions, request, signal)) {
-      // The reference may name one task or one slot, and a slot gets new tasks.
+      // The reference can name a task or a slot. A slot also matches its future tasks.
       const isWanted =
         task === undefined || line.Task === task.name || `${line.Task}.`.startsWith(`${reference}.`);
       if (isWanted) yield line;
@@ -160,7 +160,7 @@ export class HostServices implements ServiceOperations {
     const services = this.#services;
     const warnings = checkContainer(desired);
     const service = services.find(reference);
-    // A change of something else, such as the number of replicas, must not replace the image.
+    // An unrelated change, such as scaling, must not resolve the image to a new digest.
     const keepsImage = desired.Container.Command.Image === service.spec.Container.Command.Image;
     const access = keepsImage ? { ...Registries, Resolve: "never" as const } : Registries;
     const pinned = await pinImage(desired, service.spec, this.#withLoginsOf(service, access), this.#digestOf);
@@ -179,7 +179,7 @@ export class HostServices implements ServiceOperations {
     ]);
   }
 
-  /** Looks for existing data before a change. After the change, `warningsFor` returns what the user has not been told about a service. */
+  /** Finds existing volume data before a change. Afterward, `warningsFor` returns any new warnings. */
   async #surveyVolumes(specs: readonly ServiceSpec[]) {
     const { store } = this.#node.manager;
     const noticesOf = (name: string) =>
@@ -200,7 +200,7 @@ export class HostServices implements ServiceOperations {
     return releaseVolume(this.#node, name, move);
   }
 
-  /** Adds the logins with which the nodes pull a service's images. The user's own come first. */
+  /** Adds the service's stored registry credentials, after those supplied by the user. */
   #withLoginsOf(service: ServiceRecord | undefined, access: RegistryAccess): RegistryAccess {
     const kept = service && loginTable.get(this.#node.manager.store, service.id);
     return { ...access, AuthConfigs: [...access.AuthConfigs, ...(kept ?? [])] };
@@ -232,7 +232,7 @@ export class HostServices implements ServiceOperations {
     const services = this.#services;
     const warnings = specs.map((spec) => namingPart("service", spec.Name, () => checkContainer(spec)));
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
-    // Services with the same image have to get the same digest, also if somebody pushes just now.
+    // Resolve each image once, so that services sharing it get the same digest even during a push.
     const digests = new Map<string, Promise<string>>();
     const digestOf: DigestOf = (image, login) => {
       const digest = digests.get(image) ?? this.#digestOf(image, login);
@@ -283,7 +283,7 @@ export class HostServices implements ServiceOperations {
     return removeStack(this.#node, this.#policies, this.#clock, name, signal);
   }
 
-  /** Throws NOT_IN_CLUSTER, NOT_A_MANAGER and NO_QUORUM. */
+  /** Throws NOT_IN_CLUSTER, NOT_A_MANAGER or NO_QUORUM. */
   get #services(): Services {
     return Services.of(this.#node.manager);
   }
@@ -332,17 +332,17 @@ export class HostServices implements ServiceOperations {
 }
 
 /**
- * Refuses options with which no node could run a task, and returns warnings. Throws INVALID_OPTION and the errors of
- * {@link checkRequest}.
+ * Rejects container options that no node could run, and returns warnings. Throws INVALID_OPTION or any error
+ * from {@link checkRequest}.
  */
 export function checkContainer(spec: ServiceSpec): string[] {
   checkServiceName(spec.Name);
   const example = exampleContainer(spec);
   const { Image } = example.Command;
   if (Image !== undefined) parseImageName(Image);
-  const container = { ...example, Command: { ...example.Command, Args: ["program"] } }; // an image may bring its own program
+  const container = { ...example, Command: { ...example.Command, Args: ["program"] } }; // the image may supply the command
   const config = containerRequest({ name: spec.Name, container, ports: [] });
-  checkRequest({ id: "0".repeat(64) as Id, config }); // no container gets this id
+  checkRequest({ id: "0".repeat(64) as Id, config }); // placeholder ID
   if (namespacesOf(config).userNamespace !== true) return [];
   const needsMesh = spec.Ports.some(({ Mode }) => Mode === "ingress");
   if (Image !== undefined)

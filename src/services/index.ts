@@ -1,4 +1,4 @@
-// Services and stacks: the manager places their tasks, and the agent runs them on a node.
+// Services and stacks. The manager schedules tasks, and an agent on each node runs them.
 // Start with manager/orchestrate.ts, then agent/task-life.ts.
 // May import: secrets, engines, networks, containers, images, volumes, cluster, api, runtime, cnm, drivers, policy, balancer, dns, ipam, store, core.
 

@@ -3,18 +3,18 @@ import { messageOf } from "../core/index.ts";
 import { parseImageName } from "../images/index.ts";
 import { loginFor } from "./manager/service-secrets.ts";
 
-/** Returns the digest that an image has at its registry. Throws if there is none. */
+/** Resolves an image's digest from its registry. Throws on failure. */
 export type DigestOf = (image: string, login: AuthConfig | undefined) => Promise<string>;
 
-/** A service's configuration, and what its user should know about its image. */
+/** A service spec after image pinning, with any warnings. */
 export interface PinnedSpec {
   readonly spec: ServiceSpec;
   readonly warnings: readonly string[];
 }
 
 /**
- * Adds the digest to the name of a service's image, so that all nodes run the same image, whatever is pushed later. `previous` is the
- * service's configuration so far. Without an answer of the registry, the service keeps the digest that it has. Throws INVALID_NAME.
+ * Pins a service's image to a digest, so that all nodes run the same image even if the tag moves. If the
+ * registry lookup fails, keeps the digest from the `previous` spec, if any. Throws INVALID_NAME.
  */
 export async function pinImage(
   spec: ServiceSpec,

@@ -19,10 +19,10 @@ import {
   taskName,
 } from "./records.ts";
 
-/** A task with all that its node needs to run it. Its sandbox has no placeholders. */
+/** A task with everything needed to run it, and its template placeholders expanded. */
 export type FilledTask = TaskRecord & Pick<TaskTemplate, "container" | "ports" | "secrets" | "health">;
 
-/** A task that has got its node. */
+/** A task that has been assigned to a node. */
 interface PlacedTask {
   readonly task: Pick<TaskRecord, "id" | "name" | "slot" | "service">;
   readonly template: Pick<TaskTemplate, "container" | "labels">;
@@ -30,8 +30,8 @@ interface PlacedTask {
 }
 
 /**
- * The names are Docker's (docs.docker.com/engine/swarm/services, "Create services using templates"). The ids are the short ones of the
- * listings, because a whole id fills a host name.
+ * Placeholder names match Docker's (docs.docker.com/engine/swarm/services, "Create services using
+ * templates"). IDs are shortened because a full ID would use up an entire hostname.
  */
 const values = new Map<string, (placed: PlacedTask) => string>([
   [".Service.ID", ({ task }) => shortId(task.service)],
@@ -45,13 +45,13 @@ const values = new Map<string, (placed: PlacedTask) => string>([
   [".Task.Slot", ({ task, node }) => (task.slot === 0 ? shortId(node.id) : String(task.slot))], // a global service has no slots
 ]);
 const placeholder = /\{\{([^{}]*)\}\}/g;
-/** Go's templates have two forms for a member of a map. */
+/** Matches both Go template forms of a map lookup. */
 const labelPlaceholder = /^(?:index\s+\.Service\.Labels\s+["`](.*)["`]|\.Service\.Labels\.(\w+))$/;
 
-/** The label by which Docker's tools know a stack's services and containers. */
+/** The label Docker tooling uses to identify a stack's services and containers. */
 export const dockerStackLabel = "com.docker.stack.namespace";
 
-/** Returns the value of what stands between the braces of a placeholder. Undefined if weft does not know it. */
+/** Evaluates a placeholder expression. Returns undefined if it is not supported. */
 function valueFor(expression: string, placed: PlacedTask): string | undefined {
   const [isLabel, quoted, plain = ""] = labelPlaceholder.exec(expression.trim()) ?? [];
   if (isLabel === undefined) return values.get(expression.trim())?.(placed);
@@ -59,8 +59,9 @@ function valueFor(expression: string, placed: PlacedTask): string | undefined {
 }
 
 /**
- * Returns the sandbox that a service's last task would have on a node with this name. Throws INVALID_REQUEST for an unknown placeholder.
- * A variable may have a template for the task's own program, so there only those about a service, a node or a task count.
+ * Expands the container spec for a service's highest slot on a node named `hostname`. Throws INVALID_REQUEST
+ * for an unknown placeholder. Environment variables may hold the application's own templates, so only
+ * .Service, .Node and .Task placeholders are checked there.
  */
 export function exampleContainer(spec: ServiceSpec, hostname = "n"): TaskContainer {
   const id = "0".repeat(64) as Id; // only its length matters
@@ -83,13 +84,16 @@ export function exampleContainer(spec: ServiceSpec, hostname = "n"): TaskContain
   );
 }
 
-/** Throws as {@link exampleContainer} does, and INVALID_NAME if a service's last task could have its host name on none of `nodes`. */
+/**
+ * Throws INVALID_NAME if the expanded hostname would be invalid on every node, or any error from
+ * {@link exampleContainer}.
+ */
 export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRecord, "hostname">[]): void {
   const [shortest] = nodes.map((node) => node.hostname).sort((a, b) => a.length - b.length);
   checkHostname("hostname", exampleContainer(spec, shortest).Hostname);
 }
 
-/** Returns the labels of a service that its placeholders name. Its nodes need no others. */
+/** Returns the service labels that placeholders reference, the only ones nodes need. */
 export function namedLabels({
   Labels,
   Container: { Hostname, Command },
@@ -104,7 +108,7 @@ export function namedLabels({
   return Object.fromEntries(Object.entries(Labels).filter(([key]) => keys.includes(key)));
 }
 
-/** Fills in the placeholders that are the same for all tasks of a slot. Those for the node need `node`. */
+/** Expands the placeholders shared by all tasks in a slot. Node placeholders require `node`. */
 export function fillForSlot(
   text: string,
   { id, spec }: Pick<ServiceRecord, "id" | "spec">,
@@ -121,7 +125,7 @@ export function fillForSlot(
   );
 }
 
-/** Returns a task as it runs on `node`. Without a node, the sandbox keeps its placeholders. */
+/** Expands a task's template for `node`. Without a node, placeholders are left as they are. */
 export function fillTask(
   task: TaskRecord,
   template: TaskTemplate,
@@ -137,7 +141,7 @@ export function fillTask(
   };
 }
 
-/** Returns a task's sandbox with its labels, and with values for the placeholders in its host name, its variables and its mounts. */
+/** Adds the task labels and expands placeholders in the hostname, environment and mounts. */
 function filledContainer(placed: PlacedTask): TaskContainer {
   const { task, template, node } = placed;
   const { Hostname, Labels, Command } = template.container;
@@ -146,7 +150,7 @@ function filledContainer(placed: PlacedTask): TaskContainer {
   const Mounts = Command.Mounts.map(({ Volume, ...mount }) => ({
     ...mount,
     Source: fill(mount.Source),
-    ReadOnly: mount.ReadOnly || isDiscoverySocket(mount.Source), // or the task could change the socket's mode for all others
+    ReadOnly: mount.ReadOnly || isDiscoverySocket(mount.Source), // or the task could chmod the shared socket
     ...(Volume && {
       Volume: {
         ...Volume,
@@ -161,7 +165,7 @@ function filledContainer(placed: PlacedTask): TaskContainer {
       ...Labels,
       [serviceLabel]: serviceNameOf(task),
       [taskLabel]: task.id,
-      // Dashboards and log collectors find a swarm's containers by these.
+      // Dashboards and log collectors identify Swarm containers by these labels.
       ...(Labels[stackLabel] !== undefined && { [dockerStackLabel]: Labels[stackLabel] }),
       "com.docker.swarm.service.name": serviceNameOf(task),
       "com.docker.swarm.service.id": task.service,

@@ -15,38 +15,37 @@ import { SecretFile } from "../secrets/index.ts";
 import { arrayOf, IdText, mapOf, recordOf } from "../store/index.ts";
 import { ClosedPort, StorageKind, type TaskReport } from "./protocol.ts";
 
-/** How far the replacement of a service's tasks is. */
+/** The progress of a rolling update or rollback. */
 const UpdateProgress = recordOf({
   state: z.enum(["updating", "paused", "completed", "rolling-back", "rolled-back"]),
   message: z.string(),
-  /** The service's version with which the update began. Times could not tell the update's tasks, because managers have different clocks. */
+  /** The service version that started the update. Not a timestamp, since manager clocks differ. */
   since: z.number(),
-  /** Set if a new task failed: its name, and the service's version at that moment. An automatic rollback keeps it. */
+  /** The new task that failed, and the service version then. Survives an automatic rollback. */
   failure: recordOf({ task: z.string(), version: z.number() }).optional(),
-  /** Time at which this state began, in ms since 1970. */
+  /** When this state was entered, in Unix ms. */
   changed: z.number(),
 });
 export type UpdateProgress = z.infer<typeof UpdateProgress>;
 
-/** A service of the cluster. */
 const ServiceRecord = recordOf({
   id: IdText,
-  /** Times of the creation and of the last change, in ms since 1970. */
+  /** Creation and last update times, in Unix ms. */
   created: z.number(),
   updated: z.number(),
-  /** Counts the changes. */
+  /** Incremented on every change. */
   version: z.number(),
-  /** The version with which the last change of the tasks came. Tasks of another version are replaced. */
+  /** The last version that changed the task settings. Tasks of other versions get replaced. */
   taskVersion: z.number(),
   spec: ServiceSpec,
-  /** The configuration before the last change, for a rollback. */
+  /** The rollback target. */
   previous: recordOf({ spec: ServiceSpec, taskVersion: z.number() }).optional(),
-  /** Absent until the first change of the tasks. */
+  /** Unset until the first rolling update. */
   update: UpdateProgress.optional(),
 });
 export type ServiceRecord = z.infer<typeof ServiceRecord>;
 
-/** The services by their ids. DNS does not tell capitals from small letters, so the index has the names in small letters. */
+/** Services, keyed by ID. The name index is lowercase because DNS is case-insensitive. */
 export const serviceTable = new ClusterTable({
   name: "services",
   schema: ServiceRecord,
@@ -55,24 +54,24 @@ export const serviceTable = new ClusterTable({
 });
 
 /**
- * The part of a service's configuration that a running task cannot follow. It has kilobytes, so all tasks with the same configuration
- * share one record.
+ * The service settings that cannot change on a running task. Templates can be kilobytes in size, so tasks
+ * with the same settings share one record.
  */
 const TaskTemplate = recordOf({
-  /** Begins with {@link shortServiceId}. The rest is a digest of the other fields, so a template never changes. */
+  /** The {@link shortServiceId} plus a digest of the other fields, so templates are immutable. */
   id: IdText,
   service: IdText,
-  /** It still has its placeholders. Aliases belong to the service, not to its tasks. */
+  /** The container spec, with placeholders unexpanded. Aliases are omitted, being per service. */
   container: TaskContainer,
-  /** The ids of the sandbox's networks. */
+  /** IDs of the container's networks. */
   networks: arrayOf(IdText),
-  /** The labels of the service that placeholders name. */
+  /** The service labels that placeholders reference. */
   labels: mapOf(z.string()),
-  /** The ports of mode `host` that are open at all addresses. {@link hostPortsOf} returns all ports of this mode. */
+  /** Host-mode ports published on all addresses. Use {@link hostPortsOf} for the full list. */
   ports: arrayOf(ServicePort),
-  /** Those with a `HostAddress`. An older node ignores that field, so it must not find them in `ports`. */
+  /** Host-mode ports with a `HostAddress`. Kept separate because older nodes ignore that field. */
   boundPorts: arrayOf(ServicePort).optional(),
-  /** Its secrets and configs. The node asks a manager for their data. */
+  /** References to secrets and configs. The node fetches their data from a manager. */
   secrets: arrayOf(SecretFile).optional(),
   reserved: Reservations.optional(),
   health: HealthCheck.optional(),
@@ -80,7 +79,7 @@ const TaskTemplate = recordOf({
 });
 export type TaskTemplate = z.infer<typeof TaskTemplate>;
 
-/** Returns the ports of mode `host` of a template. */
+/** Returns all of a template's host-mode ports. */
 export function hostPortsOf({
   ports,
   boundPorts,
@@ -88,49 +87,52 @@ export function hostPortsOf({
   return boundPorts === undefined ? ports : [...ports, ...boundPorts];
 }
 
-/** The templates by their ids. Only nodes with such a task get one, because its command and its variables may be secret. */
+/** Templates by ID. Sent only to nodes that run them, since arguments and env may hold secrets. */
 export const templateTable = new ClusterTable({
   name: "task-templates",
   schema: TaskTemplate,
   audience: "subscribers",
 });
 
-/** Returns the half of a service's id with which the ids of its templates and of its virtual services begin. */
+/** Returns the first half of a service ID, which prefixes its template and virtual service IDs. */
 export function shortServiceId(service: Id): string {
   return service.slice(0, 32);
 }
 
-/** What the managers want from a task. Reports from nodes never add to it. */
+/** A task's desired state, as set by the managers. */
 const TaskSpec = recordOf({
-  /** The ID of its {@link TaskTemplate}. */
+  /** The ID of the task's {@link TaskTemplate}. */
   template: IdText,
-  /** Set if the managers have registry credentials for its image. */
+  /** Set if the managers have registry credentials for the task's image. */
   hasLogin: z.literal(true).optional(),
   /** The service's `taskVersion` when the task was created. */
   version: z.number(),
   /** The service's `version` when the task was created. */
   serviceVersion: z.number(),
   desiredState: z.enum(["running", "shutdown"]),
-  /** The task is not scheduled before this time, in ms since 1970. */
+  /** The task is not scheduled before this time, in Unix ms. */
   notBefore: z.number(),
   /** While set, the node prepares the task but must not start it; see manager/handover.ts. */
   isHeld: z.literal(true).optional(),
-  /** The volumes that are known to be on the task's node. If one is missing, the node rejects the task instead of creating it. */
+  /** Volumes that must already exist on the node. If one is missing, the node rejects the task. */
   requiredVolumes: arrayOf(z.string()).optional(),
   /** The number of consecutive failures in the slot before this task. */
   failures: z.number(),
-  /** Set during an update. The task gets traffic only once it listens on its published ports, except those that were already closed. */
+  /**
+   * Set during an update: the task gets no traffic until it listens on its published ports, except those that
+   * were already closed on the old task.
+   */
   mustListen: recordOf({ except: arrayOf(z.string()) }).optional(),
 });
 export type TaskSpec = z.infer<typeof TaskSpec>;
 
-/** What the task's node and the scheduler have observed. Times are in ms since 1970. */
+/** A task's observed state, from its node and the scheduler. Times are in Unix ms. */
 const TaskStatus = recordOf({
   state: TaskState,
   message: z.string(),
-  /** When the task entered its state. */
+  /** When the task entered its current state. */
   changed: z.number(),
-  /** The service's `version` when the task was found to be blocked. A later change may unblock it, so the message expires then. */
+  /** The service version at which the task was blocked. Any later version invalidates the message. */
   refusedVersion: z.number().optional(),
   /** When the start and stop timeouts began. They run only while the node is ready. */
   startAsked: z.number().optional(),
@@ -141,14 +143,14 @@ const TaskStatus = recordOf({
   isUnreachable: z.literal(true).optional(),
   /** The number of reports that changed the message but not the state. */
   remarks: z.number().optional(),
-  /** When the task entered the state `running`. */
+  /** When the task entered the `running` state. */
   runningSince: z.number().optional(),
   /** As in {@link TaskReport}. */
   storage: arrayOf(StorageKind).optional(),
   unmountedVolumes: z.string().optional(),
-  /** Set if the task counts as ended although nobody has seen its container stop. */
+  /** Set if the task is treated as finished without confirmation that its container stopped. */
   presumedEnd: recordOf({
-    /** With `manager-isolated`, the manager had lost all nodes at once, so a task that returns wins over its replacement. */
+    /** `manager-isolated`: the manager lost all nodes, so a returning task beats its replacement. */
     cause: z.enum(["node-down", "manager-isolated", "timeout"]),
     /** Set once the node has reported that the task is still running. */
     isRefuted: z.literal(true).optional(),
@@ -156,7 +158,10 @@ const TaskStatus = recordOf({
 });
 export type TaskStatus = z.infer<typeof TaskStatus>;
 
-/** One container of a service. Records of finished tasks are kept for a while, so that users can see why they stopped. */
+/**
+ * One container of a service. Records of finished tasks are kept for a while, so that users can see why they
+ * stopped.
+ */
 const TaskRecord = recordOf({
   id: IdText,
   /** Also the name of the container on the node. */
@@ -168,14 +173,14 @@ const TaskRecord = recordOf({
   onlyNode: IdText.optional(),
   /** The node that the task is assigned to. */
   node: IdText.optional(),
-  /** In ms since 1970. */
+  /** In Unix ms. */
   created: z.number(),
   spec: TaskSpec,
   status: TaskStatus,
 });
 export type TaskRecord = z.infer<typeof TaskRecord>;
 
-/** The tasks by {@link taskKey}. */
+/** Tasks, keyed by {@link taskKey}. */
 export const taskTable = new ClusterTable({
   name: "tasks",
   schema: TaskRecord,
@@ -183,37 +188,36 @@ export const taskTable = new ClusterTable({
   topicOf: ({ spec }) => spec.template,
 });
 
-/** Returns the name of a task of a service, such as web.1.0123456789ab. */
+/** Builds a task name, such as web.1.0123456789ab. */
 export function taskName(service: string, slot: number, id: Id): string {
   return `${service}.${slot === 0 ? "" : `${slot}.`}${shortId(id)}`;
 }
 
-/** Returns the name of a task's service, which may have been removed. A service's name has no dot. */
+/** Extracts the service name, which has no dots, from a task name. Works for removed services. */
 export function serviceNameOf({ name }: Pick<TaskRecord, "name">): string {
   return name.slice(0, name.indexOf("."));
 }
 
-/** What a task has in common with its successors, besides the service: its slot, or its node in a service of mode `global`. */
+/** Identifies a replica within a service: its slot number, or its node ID for a global service. */
 export type SlotKey = number | Id;
 
-/** Returns the {@link SlotKey} of a task. */
 export function slotKey({ slot, onlyNode }: Pick<TaskRecord, "slot" | "onlyNode">): SlotKey {
   return onlyNode ?? slot;
 }
 
-/** Returns the key of a task's record. */
+/** Returns a task's store key: `NODE/TASK`, or `waiting/TASK` while unassigned. */
 export function taskKey({ id, node }: { readonly id: string; readonly node?: Id | undefined }): string {
   return `${node ?? "waiting"}/${id}`;
 }
 
-/** What all nodes need to know of each service on each of its networks, by `SERVICE/NETWORK`. */
+/** Service discovery and load balancing records for all nodes, keyed by `SERVICE/NETWORK`. */
 export const virtualTable = new ClusterTable({
   name: "virtual-services",
   schema: VirtualService,
   audience: "all nodes",
 });
 
-/** The ports of the routing mesh that each node could not open, by the nodes' ids. */
+/** Routing mesh ports that each node failed to open, keyed by node ID. */
 export const closedPortTable = new ClusterTable({
   name: "closed-ports",
   schema: arrayOf(ClosedPort),
@@ -221,23 +225,23 @@ export const closedPortTable = new ClusterTable({
   endsWithNode: true,
 });
 
-/** How many tasks of a service a node has that should run, and that it is stopping. */
+/** How many of a service's tasks on a node should be running, and how many are stopping. */
 const TaskCounts = recordOf({ serving: z.number(), stopping: z.number() });
 export type TaskCounts = z.infer<typeof TaskCounts>;
 
-/** The counts by {@link backendKey}. The nodes on a network get its counts. A node's gossip cannot announce more backends. */
+/** Task counts by {@link backendKey}. A network's nodes use them to cap each other's backends. */
 export const backendTable = new ClusterTable({
   name: "backends",
   schema: TaskCounts,
   audience: "subscribers",
 });
 
-/** Returns the key of the {@link TaskCounts} of a service on a network and a node. `service` may be the id of a {@link VirtualService}. */
+/** Returns the store key for {@link TaskCounts}. `service` may be a {@link VirtualService} ID. */
 export function backendKey(network: Id, service: Id, node: Id): string {
   return `${network}/${shortServiceId(service)}/${node}`;
 }
 
-/** Returns how many tasks of a service each node has that should run. */
+/** Returns the number of a service's tasks that should be running on each node. */
 export function nodesWithTasks(
   records: Pick<NodeRecords, "get" | "nodes">,
   { id: service, network }: Pick<VirtualService, "id" | "network">,
@@ -250,22 +254,21 @@ export function nodesWithTasks(
   );
 }
 
-/** Returns the id that a service has on one of its networks. */
+/** Returns a service's per-network (virtual service) ID. */
 export function virtualIdOf(service: Id, network: Id): Id {
   return `${shortServiceId(service)}${network.slice(0, 32)}` as Id; // still 64 hexadecimal digits
 }
 
-/** Whether nothing of a task runs any more. */
+/** Whether a task is in a terminal state. */
 export function hasEnded({ status }: TaskRecord): boolean {
   return isTerminal(status.state);
 }
 
-/** Whether a state is one in which a task has ended. */
 export function isTerminal(state: TaskState): boolean {
   return !["pending", "assigned", "preparing", "ready", "starting", "running"].includes(state);
 }
 
-/** Whether a task's node is down, and the task may stay if the node returns with it. */
+/** Whether a task is orphaned but can be reinstated if its node comes back. */
 export function mayReturn({ spec, status }: TaskRecord): boolean {
   return status.state === "orphaned" && spec.desiredState === "running";
 }
@@ -281,12 +284,14 @@ export function mayBeRunning(task: TaskRecord): boolean {
   return !hasEnded(task) || task.status.presumedEnd !== undefined;
 }
 
-/** Whether a report proves an end that was only presumed. */
+/** Whether a report confirms that a task presumed to have stopped really has. */
 export function confirmsEnd({ status }: TaskRecord, { State, IsUnconfirmed }: TaskReport): boolean {
   return status.presumedEnd !== undefined && isTerminal(State) && !IsUnconfirmed;
 }
 
-/** Whether a task has a writable named volume or bind-mounted directory. Known once its node has prepared it. */
+/**
+ * Whether a task has a writable named volume or bind-mounted directory. Known once its node has prepared it.
+ */
 export function isWriter({ status }: TaskRecord): boolean {
   return status.storage?.some((kind) => kind !== "disposable") === true;
 }
@@ -296,15 +301,15 @@ export function writesSharedStorage({ status }: TaskRecord): boolean {
   return status.storage?.some((kind) => kind === "network" || kind === "directory") === true;
 }
 
-/** Whether a task could not start, or has ended with an error. */
+/** Whether a task failed to start or exited with an error. */
 export function hasFailed({ status: { state } }: TaskRecord): boolean {
   return state === "failed" || state === "rejected";
 }
 
-/** Each remark is a write in the cluster, so a task gets only so many. */
+/** Caps same-state status updates per task, since each one is a cluster write. */
 const mostRemarks = 20;
 
-/** Whether a report with a task's present state says something new. A remark can always be taken back. */
+/** Whether a same-state report should be stored. Clearing the message is always allowed. */
 export function isNewRemark(
   task: TaskRecord,
   { State, Message, IsUnreachable, Listeners }: TaskReport,
@@ -319,7 +324,7 @@ export function isNewRemark(
 
 const unchecked = { checked: "", closed: [] };
 
-/** Returns the ports in a task to which its published ports lead. `virtuals` may include those of other services. */
+/** Returns the container ports behind a task's published ports. `virtuals` can be unfiltered. */
 export function publishedPorts(
   virtuals: Iterable<VirtualService>,
   template: Pick<TaskTemplate, "service" | "ports" | "boundPorts">,
@@ -331,18 +336,18 @@ export function publishedPorts(
   return [...mesh, ...ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }))];
 }
 
-/** Returns a short text that changes with the ports. It is empty without ports. */
+/** Returns a short hash of a set of ports, or an empty string if there are none. */
 export function digestOf(ports: ReturnType<typeof publishedPorts>): string {
   const text = [...new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`))].sort().join();
   return text && createHash("sha256").update(text).digest("hex").slice(0, 12);
 }
 
-/** Whether a task's node will still say whether it listens on its ports. `digest` is the {@link digestOf} the ports that it has now. */
+/** Whether the node has yet to report a listener check for the ports identified by `digest`. */
 export function awaitsCheck({ status: { listeners, remarks = 0 } }: TaskRecord, digest: string): boolean {
   return listeners !== undefined && remarks < mostRemarks && listeners.checked !== digest;
 }
 
-/** Whether a task should take connections, but does not listen on its published ports. */
+/** Whether a starting task failed to listen on its published ports in time. */
 export function isStuck({ status: { state, isUnreachable } }: TaskRecord): boolean {
   return state === "starting" && isUnreachable === true;
 }

@@ -10,14 +10,15 @@ import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
 import { serviceTable } from "./records.ts";
 
-/** How often the removal of a network is tried, in ms. */
+/** Retry interval for removing a network. */
 const checkRemovalEveryMs = 100;
-/** How long the news that a task's endpoint is gone may come later than the news of the task's end, in ms. */
+/** How long to wait for a stopped task's endpoints to be released. */
 const waitForEndpointsMs = 15_000;
 
 /**
- * Removes a stack's services, waits for the end of their tasks, and removes its secrets, configs, networks and policies. After an error, another call does the rest.
- * Throws STACK_NOT_FOUND, POLICY_REJECTED if a test needs its policies, and SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if others use a part.
+ * Removes a stack's services, waits for their tasks to stop, then removes its secrets, configs, networks and
+ * policies. Safe to retry after an error. Throws STACK_NOT_FOUND, POLICY_REJECTED if a policy test depends on
+ * its policies, or SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if a resource is used outside the stack.
  */
 export async function removeStack(
   node: ClusterNode,
@@ -47,9 +48,9 @@ export async function removeStack(
     ),
     ...networks.map((network) => removeNetwork(node, clock, network, signal)),
   ];
-  await Promise.allSettled(removals); // a part that is in use does not keep the others
+  await Promise.allSettled(removals); // one failure must not block the other removals
   await Promise.all(removals);
-  // The policies go last. So they protect the tasks to their end, and a network that has to stay.
+  // Remove policies last, so they still protect stopping tasks and any network that has to stay.
   const { UnreachableNodes } = await hostPolicies.removeFromCluster(policies, false);
   const Warnings = UnreachableNodes.map(
     ({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`,
@@ -70,8 +71,8 @@ export async function removeStack(
 }
 
 /**
- * Removes the policies that the `changes` of a deployment call removed. They protect the tasks of its removed services to their end.
- * Throws INVALID_REQUEST if such a service has returned meanwhile.
+ * Deletes the policies that `changes` lists as removed, once the removed services' tasks have stopped. Throws
+ * INVALID_REQUEST if one of those services was redeployed in the meantime.
  */
 export async function prunePolicies(
   node: ClusterNode,
@@ -93,17 +94,17 @@ export async function prunePolicies(
   });
 }
 
-/** Resolves when the tasks of a stack's removed services have ended. */
+/** Waits for the tasks of a stack's removed services to stop. */
 async function untilTasksEnd(node: ClusterNode, name: string, signal: AbortSignal): Promise<void> {
   const services = Services.of(node.manager);
   const hasEndingTasks = () => {
-    const existing = new Set(services.all().map(({ id }) => id)); // somebody may deploy the stack again meanwhile
+    const existing = new Set(services.all().map(({ id }) => id)); // the stack may be redeployed concurrently
     const isOfStack = (id: Id) =>
       services.index.templatesOf(id).some(({ container }) => container.Labels[stackLabel] === name);
     return services.index.services
       .filter((id) => !existing.has(id) && isOfStack(id))
       .flatMap((id) => services.index.tasksOf(id))
-      .some((task) => task.node === undefined || answers(node.manager.statusOf(task.node))); // the others end when their node returns
+      .some((task) => task.node === undefined || answers(node.manager.statusOf(task.node))); // the rest stop when their node returns
   };
   for await (const _ of followChanges(node.manager, signal)) if (!hasEndingTasks()) break;
 }

@@ -6,20 +6,20 @@ import { Services } from "./manager/services.ts";
 import { LoginAnswer, LoginRequest, SecretAnswer, SecretRequest, TaskReports } from "./protocol.ts";
 import { serviceTable } from "./records.ts";
 
-/** Records how a node's tasks are. */
+/** Records a node's task status reports. */
 export const reportTasks = nodeRoute({
   method: "POST",
   path: "/v1/tasks",
   isFrequent: true,
   body: TaskReports,
   run: (request, reports) => {
-    // The list can be long, and etcd keeps each version for minutes.
+    // Rate limited because the list can be long and etcd keeps every version for minutes.
     if (reports.ClosedPorts !== undefined) request.limitBroadcasts("reports closed ports");
     return Services.of(request.manager).report(request.node, reports);
   },
 });
 
-/** Gives a node a secret or a config of one of its tasks. A transaction also sees a drain that another manager has just recorded. */
+/** Serves a task's secret or config. Uses a transaction so that a just-committed drain is seen. */
 export const fetchSecret = nodeRoute({
   method: "POST",
   path: "/v1/task-secrets",
@@ -29,7 +29,7 @@ export const fetchSecret = nodeRoute({
     manager.store.transact((transaction) => ({ Data: secretOfTask(transaction, node, Task, Secret) })),
 });
 
-/** Gives a node the login for the image of one of its tasks. */
+/** Serves the registry credentials for one of the calling node's tasks. */
 export const fetchLogin = nodeRoute({
   method: "POST",
   path: "/v1/task-logins",
@@ -39,7 +39,10 @@ export const fetchLogin = nodeRoute({
     manager.store.transact((transaction) => ({ AuthConfig: loginOfTask(transaction, node, Task) })),
 });
 
-/** Tells a node whether any service's current or previous spec uses an image, given its canonical name. It reveals nothing else. */
+/**
+ * Tells a node whether any service's current or previous spec uses an image, given its canonical name. It
+ * reveals nothing else.
+ */
 export const isImageRetained = nodeRoute({
   method: "POST",
   path: "/v1/task-images",

@@ -5,8 +5,9 @@ import { serviceNameOf, type TaskRecord } from "./records.ts";
 import { tasksCalled } from "./task-names.ts";
 
 /**
- * Returns the task with a running container that a user means by a task's name or id, a slot such as `web.1`, or a service. It prefers
- * one whose node answers, then a healthy one, then the lowest slot. Throws SERVICE_NOT_FOUND and TASK_NOT_RUNNING.
+ * Resolves a task name or ID, a slot such as `web.1`, or a service to a task with a running container.
+ * Prefers reachable nodes, then healthy tasks, then the lowest slot. Throws SERVICE_NOT_FOUND or
+ * TASK_NOT_RUNNING.
  */
 export function runningTask(manager: ManagerParts, reference: string): TaskRecord & { readonly node: Id } {
   const services = Services.of(manager);

@@ -16,7 +16,10 @@ import {
 import { fetchLogin, fetchSecret, isImageRetained, reportTasks } from "./routes.ts";
 import { bindingTable, claimTable } from "./storage.ts";
 
-/** What services add to a cluster. The daemon starts the TaskAgent itself, because it also cleans up on a host that has left. */
+/**
+ * The cluster feature for services. The daemon starts the TaskAgent separately, because it also cleans up
+ * after the host leaves the cluster.
+ */
 export const serviceFeature: ClusterFeature = {
   tables: [
     serviceTable,
@@ -30,7 +33,7 @@ export const serviceFeature: ClusterFeature = {
   ],
   routes: [reportTasks, fetchSecret, fetchLogin, isImageRetained],
   leaderJobs: (manager, signal) => [Services.of(manager).orchestratorJob(signal)],
-  // A manager that becomes the leader has no time to read all tasks.
+  // Build the task index on every manager, so that leader failover doesn't have to wait for it.
   watchRecords: (manager) => void Services.of(manager),
   nodeJobs: (node) => [balancingJob(node)],
   refuseNetworkRemoval: refuseUsedByServices,

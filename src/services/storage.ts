@@ -1,8 +1,9 @@
-// How tasks stay with their data.
+// Keeps tasks on the node that has their data.
 //
-// A local volume exists on one node only. When a task first starts with one, the managers record a *binding* of the task's slot to that
-// node. Bindings are keyed by service name, so they outlive the service, and only the operator removes them. For data that predates a
-// service, the managers ask the nodes what they have and record *claims*. A claim guides a slot only while there is no binding.
+// A local volume exists on only one node. When a task first starts with one, the managers record a *binding*
+// of its slot to that node. Bindings are keyed by service name, so they outlive the service, and only the
+// operator removes them. For data that predates a service, the managers query the nodes and record *claims*.
+// Claims only affect placement until there is a binding.
 
 import { z } from "zod";
 import type { Mount } from "../api/index.ts";
@@ -13,7 +14,7 @@ import { fillForSlot } from "./placeholders.ts";
 import type { StorageKind } from "./protocol.ts";
 import type { ServiceRecord } from "./records.ts";
 
-/** A volume with this label set to `true` does not tie tasks to its node. */
+/** A volume with this label set to `true` does not pin tasks to its node. */
 export const disposableLabel = "weft.disposable";
 
 const Binding = recordOf({
@@ -28,7 +29,7 @@ const Binding = recordOf({
 });
 export type Binding = z.infer<typeof Binding>;
 
-/** The bindings by {@link bindingKey}. */
+/** Volume bindings, keyed by {@link bindingKey}. */
 export const bindingTable = new ClusterTable({
   name: "volume-bindings",
   schema: Binding,
@@ -43,9 +44,9 @@ export function bindingKey(service: string, slot: number, volume = ""): string {
 
 const Claim = recordOf({
   node: IdText,
-  /** `released`: the operator has left this copy behind, so it is out of date. `unknown`: the node did not respond. */
+  /** `released`: a stale copy that the operator abandoned. `unknown`: the node did not respond. */
   content: z.enum(["data", "empty", "network", "released", "unknown"]),
-  /** Tells a released copy from one that was created in its place. */
+  /** Creation time, to distinguish a released copy from a new volume with the same name. */
   created: z.number().optional(),
 });
 export type Claim = z.infer<typeof Claim>;
@@ -57,7 +58,7 @@ export const claimTable = new ClusterTable({
   audience: "managers",
 });
 
-/** Returns the nodes whose claim for a volume has one of these contents. */
+/** Returns the nodes whose claim on a volume matches one of `contents`. */
 export function claimants(
   reader: StoreReader,
   volume: string,
@@ -67,10 +68,10 @@ export function claimants(
   return claims.flatMap(({ node }) => nodeTable.get(reader, node) ?? []);
 }
 
-/** The result of asking the nodes, by volume name. */
+/** Claims collected from the nodes, by volume name. */
 export type Claims = ReadonlyMap<string, readonly Claim[]>;
 
-/** Replaces the claims for some volumes. */
+/** Replaces the stored claims for the given volumes. */
 export function putClaims(transaction: Transaction, claims: Claims): void {
   for (const [volume, list] of claims)
     if (list.length === 0) claimTable.delete(transaction, volume);
@@ -86,13 +87,13 @@ export function volumeKind(settings: Mount["Volume"]): StorageKind {
   return type === "tmpfs" || settings?.Labels[disposableLabel] === "true" ? "disposable" : "local";
 }
 
-/** Whether a mount may let a task change data that outlives it. Only the task's node knows for sure. */
+/** Whether a mount might hold persistent, writable data. Only the task's node knows for sure. */
 export function mayPersistWrites({ Type, Source, ReadOnly, Volume }: Mount): boolean {
   if (isDockerSocket(Source) || isDiscoverySocket(Source)) return false;
   return Type !== "tmpfs" && Source !== "" && !ReadOnly && volumeKind(Volume) !== "disposable";
 }
 
-/** A named volume that is local as far as the service's spec can tell. */
+/** A named volume that appears to be node-local, judging by the service spec. */
 export interface LocalVolume {
   readonly name: string;
   readonly isWritable: boolean;
@@ -118,7 +119,7 @@ export function localVolumes(
     }));
 }
 
-/** Returns the slots of a service that volumes can tie to a node. */
+/** Returns the slots that local volumes can pin to a node. */
 export function statefulSlots(service: Pick<ServiceRecord, "id" | "spec">): readonly number[] {
   const { Mode, Replicas } = service.spec;
   if (Mode === "global" || localVolumes(service, 1).length === 0) return [];

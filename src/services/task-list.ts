@@ -15,8 +15,8 @@ import { templateFor } from "./manager/task-index.ts";
 import { hasEnded, hostPortsOf, serviceNameOf, type TaskRecord, type TaskTemplate } from "./records.ts";
 
 /**
- * Describes the cluster's tasks that pass the filters: by service and slot, and in each slot the newest first. Throws
- * INVALID_OPTION, SERVICE_NOT_FOUND, NODE_NOT_FOUND and NOT_A_MANAGER.
+ * Lists the tasks that match `filters`, sorted by service and slot, then newest first. Throws INVALID_OPTION,
+ * SERVICE_NOT_FOUND, NODE_NOT_FOUND or NOT_A_MANAGER.
  */
 export async function findTasks(node: ClusterNode, filters: Filters): Promise<readonly Task[]> {
   const { manager, records } = node;
@@ -52,7 +52,7 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
   const slots = groups
     .sort((a, b) => nameOf(a).localeCompare(nameOf(b)))
     .flatMap((group) => group.sort(bySlot));
-  // A service may be removed between two slices.
+  // Snapshot the templates, since a service may be removed between batches.
   const templates = new Map(
     [...ids].flatMap((id) => services.index.templatesOf(id)).map((one) => [one.id, one]),
   );
@@ -68,17 +68,17 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
   return views.flat();
 }
 
-/** Remembers the tasks that a client has got, so that it gets only those that change. */
+/** Tracks the tasks already sent to a client, so that only changes are streamed. */
 export class SentTasks {
   readonly #node: ClusterNode;
-  /** With the reason why each task's node was not ready. */
+  /** Each task as last sent, with its node's not-ready reason at the time. */
   #sent = new Map<string, { readonly task: TaskRecord; readonly reason: string }>();
 
   constructor(node: ClusterNode) {
     this.#node = node;
   }
 
-  /** Returns what the client lacks to have `tasks`. Throws NOT_A_MANAGER. */
+  /** Returns the tasks changed or removed since the last call. Throws NOT_A_MANAGER. */
   update(tasks: readonly TaskRecord[]): Pick<ServiceProgress, "Tasks" | "RemovedTasks"> {
     const { manager } = this.#node;
     const nodes = new Set(tasks.map(({ node }) => node));
@@ -93,7 +93,7 @@ export class SentTasks {
   }
 }
 
-/** Describes tasks. It reads the templates that `known` lacks. Throws NOT_A_MANAGER. */
+/** Converts tasks to API form, loading any templates not in `known`. Throws NOT_A_MANAGER. */
 function taskViews(
   { manager }: ClusterNode,
   tasks: readonly TaskRecord[],

@@ -3,10 +3,10 @@ import { shortId } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { hasEnded, serviceNameOf, type TaskRecord, taskTable, virtualTable } from "./records.ts";
 
-/** How many tasks a message names. */
+/** Maximum tasks listed in one message. */
 const mostNamed = 3;
 
-/** Returns the tasks that a user means by a task's name or id, a slot such as `web.1`, or a service's name. */
+/** Returns the tasks matching a task name or ID, a slot such as `web.1`, or a service name. */
 export function tasksCalled(tasks: readonly TaskRecord[], reference: string): readonly TaskRecord[] {
   return tasks.filter(
     ({ id, name }) =>
@@ -16,8 +16,8 @@ export function tasksCalled(tasks: readonly TaskRecord[], reference: string): re
 }
 
 /**
- * Says where to find the service or task that a user has named in the place of a sandbox. Returns undefined if this node knows none of
- * this name. A worker knows only its own tasks, and the names of the services on the cluster's networks.
+ * Returns a hint for a user who passed a service or task name where a container was expected, or undefined if
+ * the name is unknown. A worker only knows its own tasks and the service names on cluster networks.
  */
 export function whereTasksRun(node: ClusterNode, reference: string): string | undefined {
   const { records } = node;

@@ -5,10 +5,7 @@ import type { LmdbDatabase } from "./lmdb-database.ts";
 import { withStoreErrorsAsync } from "./lmdb-errors.ts";
 import { dataFile, syncFile, syncFolder } from "./lmdb-files.ts";
 
-/**
- * Implements {@link Store.backup} for a database. The copy is written beside `file`, and gets its name when it is
- * complete.
- */
+/** Implements {@link Store.backup}. Writes a temporary copy, then links it into place atomically. */
 export function writeBackup(database: LmdbDatabase, file: string): Promise<void> {
   const target = resolve(file);
   return withStoreErrorsAsync(database.path, `be backed up to ${target}`, async () => {
@@ -26,7 +23,7 @@ export function writeBackup(database: LmdbDatabase, file: string): Promise<void>
   });
 }
 
-/** Gives the copy its name by a link, because a link never replaces an existing file. */
+/** Uses a hard link rather than a rename, so that an existing file is never overwritten. */
 function giveName(copy: string, target: string): void {
   try {
     linkSync(copy, target);

@@ -3,35 +3,35 @@ import { MemoryStore } from "./memory-store.ts";
 import type { Overlay, Writes } from "./overlay.ts";
 import type { Transaction, TransactionOptions } from "./store.ts";
 
-/** A commit takes no further transaction when it has so many of them, or so many writes. That is about 20 ms of work. */
+/** Size limits for one group commit, about 20 ms of work. */
 const batchLimits = { transactions: 200, writes: 500 };
 
-/** A transaction that waits for its commit. */
+/** A transaction waiting to be committed. */
 interface Waiting {
-  /** Runs the function, and adds its writes to `batch`. Returns what tells the caller of the result. Never throws. */
+  /** Runs the transaction against `batch`. Returns a callback that settles it. Never throws. */
   readonly run: (batch: Overlay) => () => void;
   readonly reject: (error: unknown) => void;
-  /** Whether no other transaction may come before it in its commit. */
+  /** Whether this transaction must be the first in its batch. */
   readonly isFirst: boolean;
-  /** When it began to wait; see {@link BatchingStore.now}. */
+  /** When it was queued; see {@link BatchingStore.now}. */
   readonly since: number;
 }
 
 /**
- * A store that has all entries in memory, and makes them durable elsewhere. The transactions that come during one commit share the
- * next one (group commit). So thousands of nodes can report at once, although a commit takes milliseconds.
+ * An in-memory store with pluggable persistence and group commit: transactions that arrive during one commit
+ * share the next. This lets thousands of nodes write concurrently even though a commit takes milliseconds.
  */
 export abstract class BatchingStore extends MemoryStore {
   readonly #queue: Waiting[] = [];
   #isCommitting = false;
 
-  /** Makes writes durable, and applies them. Returns false if the entries have changed meanwhile; the transactions then run again. */
+  /** Persists and applies writes. Returns false on a conflict, which reruns the transactions. */
   protected abstract persist(writes: Writes): Promise<boolean>;
 
-  /** Brings the entries up to date for a transaction that has waited since a time of {@link now}. An error ends that transaction. */
+  /** Refreshes the entries for a transaction queued at `_since`. An error fails that transaction. */
   protected async catchUp(_since: number): Promise<void> {}
 
-  /** Returns the time for {@link catchUp}. */
+  /** Returns the timestamp to pass to {@link catchUp}. */
   protected now(): number {
     return 0;
   }
@@ -58,7 +58,7 @@ export abstract class BatchingStore extends MemoryStore {
   async #commitAll(): Promise<void> {
     this.#isCommitting = true;
     for (let oldest = this.#queue[0]; oldest !== undefined; oldest = this.#queue[0]) {
-      // A transaction that comes later has to see the commits that other hosts make meanwhile.
+      // Fix the batch before catching up, since later transactions must see newer remote commits.
       const count = Math.min(this.#queue.length, batchLimits.transactions);
       try {
         await this.catchUp(oldest.since);
@@ -71,7 +71,7 @@ export abstract class BatchingStore extends MemoryStore {
     this.#isCommitting = false;
   }
 
-  /** Commits up to `count` transactions of the queue together. */
+  /** Commits up to `count` queued transactions as one batch. */
   async #commitFirst(count: number): Promise<void> {
     const batch = this.overlay();
     const members = new Map<Waiting, () => void>();
@@ -88,7 +88,7 @@ export abstract class BatchingStore extends MemoryStore {
         for (const tell of members.values()) tell();
       else this.#queue.unshift(...members.keys());
     } catch (error) {
-      // A full disk still takes deletions. The additions of other transactions must not hinder them.
+      // Deletions can succeed on a full disk, so retry each transaction on its own.
       if (isWeftError(error, "DISK_FULL") && members.size > 1)
         this.#queue.unshift(...Array.from(members.keys(), (waiting) => ({ ...waiting, isFirst: true })));
       else for (const { reject } of members.keys()) reject(error);

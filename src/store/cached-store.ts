@@ -3,11 +3,11 @@ import type { Writes } from "./overlay.ts";
 import type { Store } from "./store.ts";
 import { frozenCopy } from "./value.ts";
 
-/** Keeps all entries of another store in memory, so that a read parses nothing. Nobody else may write to that store meanwhile. */
+/** A write-through cache of another store, so reads need no parsing. Must be its only writer. */
 export class CachedStore extends BatchingStore {
   readonly #backing: Store;
 
-  /** Reads all entries. Throws the errors of `backing`, which {@link close} leaves open. */
+  /** Loads all entries, propagating errors from `backing`. {@link close} leaves `backing` open. */
   constructor(backing: Store) {
     super("the store of the cluster's records");
     this.#backing = backing;

@@ -1,5 +1,5 @@
-// Reads the whole store in the folder that is given as argument, and prints a CheckAnswer as one line of JSON. This is
-// a program of its own, because LMDB can crash with SIGSEGV or SIGBUS when it reads a damaged file.
+// Reads the entire store in the given directory and prints a `CheckAnswer` as one JSON line. Runs as a
+// separate process because LMDB can crash with SIGSEGV or SIGBUS on a corrupt file.
 import { writeSync } from "node:fs";
 import { open } from "lmdb";
 import { messageOf } from "../core/index.ts";
@@ -16,8 +16,7 @@ function check(folder: string): CheckedStore {
     maxDbs: 2,
     readOnly: true,
   });
-  // Every store that was ever used has both tables. For a missing table, lmdb returns undefined, although its types do
-  // not say so.
+  // A used store has both tables. Despite its types, lmdb returns undefined for a missing one.
   const options = { encoding: "string", create: false } as const;
   const meta: ReturnType<typeof root.openDB<string, string>> | undefined = root.openDB("meta", options);
   const data: typeof meta = root.openDB("data", options);

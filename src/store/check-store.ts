@@ -10,21 +10,20 @@ import { checkDataFile, dataFile, lockFile } from "./lmdb-files.ts";
 import type { LmdbStoreOptions } from "./lmdb-store.ts";
 import { checkSchema, migrationsFrom } from "./schema.ts";
 
-/** A summary of a store that is in order. */
+/** Summary of a store that passed the integrity check. */
 export interface CheckedStore {
-  /** The schema version of the store. An older store is migrated when it is opened. */
+  /** The store's schema version. Older stores are migrated on open. */
   readonly schema: number;
   readonly revision: number;
   readonly entries: number;
 }
 
-/** The output of check-program.ts, which reads a store in a process of its own. */
+/** The output of the check-program.ts subprocess. */
 export type CheckAnswer = CheckedStore | { readonly error: string };
 
 /**
- * Reads every entry of a store without changing it. `path` is the folder of a store, which may be in use, or a backup
- * file. Throws SCHEMA_NEWER when a later weft wrote the store, and STORE, with advice, when it is damaged or is no
- * store.
+ * Verifies a store by reading every entry. `path` is a store directory, which may be in use, or a backup
+ * file. Throws SCHEMA_NEWER if a newer weft wrote it, or STORE if it is corrupt or not a store.
  */
 export async function checkStore({ path, schema }: LmdbStoreOptions): Promise<CheckedStore> {
   checkSchema(schema);
@@ -38,12 +37,12 @@ export async function checkStore({ path, schema }: LmdbStoreOptions): Promise<Ch
   return checked;
 }
 
-/** Reads the store in another process, because LMDB can crash on a damaged file. */
+/** Reads the store in a subprocess, because LMDB can crash on a corrupt file. */
 async function readApart(path: string, file: string): Promise<CheckedStore> {
   const folder = mkdtempSync(join(tmpdir(), "weft-check-"));
   try {
     symlinkSync(file, join(folder, dataFile));
-    // LMDB registers readers in the lock file, so that writers keep the pages that are being read.
+    // Share the lock file, where LMDB registers readers, so that writers don't reuse our pages.
     const lock = join(resolve(path), lockFile);
     if (existsSync(lock)) symlinkSync(lock, join(folder, lockFile));
     const answer = await ask(folder);
@@ -57,14 +56,14 @@ async function readApart(path: string, file: string): Promise<CheckedStore> {
 }
 
 async function ask(folder: string): Promise<CheckAnswer> {
-  // The compiled program is beside this file. tsc does not change the names in URLs, so this one ends in .js.
+  // Use the compiled .js name, since tsc does not rewrite extensions in URLs.
   const program = fileURLToPath(new URL("./check-program.js", import.meta.url));
   const child = spawn(process.execPath, [program, folder], { stdio: ["ignore", "pipe", "ignore"] });
   let output = "";
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     output += text;
   });
-  await once(child, "close"); // rejects when the process could not be started
+  await once(child, "close"); // rejects if the process fails to spawn
   if (child.signalCode !== null) return { error: `reading it ended by ${child.signalCode}` };
   if (!output.endsWith("\n")) return { error: `reading it ended with status ${child.exitCode}` };
   return JSON.parse(output);

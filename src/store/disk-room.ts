@@ -1,17 +1,17 @@
 import type { Database, RootDatabase } from "lmdb";
 import { freeBytes, noRoom, storeError } from "./lmdb-errors.ts";
 
-/** With this much free space, in bytes, no transaction needs a closer look. */
+/** With at least this much free space, transactions skip the size check. */
 const plentyOfRoom = 64 * 1024 * 1024;
-/** A transaction that adds no more than this, in bytes, counts as a change. Most of these delete something. */
+/** Growth up to this many bytes counts as an update, not an insert. Most are deletions. */
 const smallGrowth = 256;
-/** LMDB writes each changed page to a new place. This is what a small change needs, in pages of both tables and of LMDB's own. */
+/** Pages a small update needs across both tables and LMDB's own, since LMDB is copy-on-write. */
 const pagesOfAChange = 6;
-/** LMDB keeps larger values in pages of their own, in bytes. */
+/** LMDB stores values larger than half a page in overflow pages. */
 const pageSize = 4096;
 const largeValue = pageSize / 2;
 
-/** The part of getStats() that is used here; lmdb's types do not describe it. */
+/** The getStats() fields used here, which lmdb's types omit. */
 interface PageStats {
   readonly treeBranchPageCount: number;
   readonly treeLeafPageCount: number;
@@ -19,11 +19,11 @@ interface PageStats {
 }
 
 /**
- * Throws DISK_FULL if the disk is nearly full and the store at `path` cannot take these writes to `data`. LMDB would refuse
- * them too, but lmdb 3.5 sometimes crashes the process then. `pendingBytes` is the size of the additions that are not on disk
- * yet, because they may share a commit with these. Returns the size of the additions among these writes.
+ * Throws DISK_FULL if there is too little disk space for `writes`. LMDB would reject them too, but lmdb 3.5
+ * sometimes crashes when it does. `pendingBytes` is unflushed growth that may share this commit. Returns the
+ * bytes that `writes` add.
  *
- * Additions stop while some space is left, so that records can still be changed and deleted.
+ * Inserts are rejected while some space remains, so that updates and deletions still work.
  */
 export function refuseIfDiskFull(
   path: string,
@@ -47,7 +47,7 @@ export function refuseIfDiskFull(
   return Math.max(added, 0);
 }
 
-/** Returns the number of pages of the file that LMDB can use again. */
+/** Returns the number of pages in the file that LMDB can reuse. */
 function unusedPages(root: RootDatabase, tables: readonly Database[]): number {
   const { lastPageNumber, free, ...main } = root.getStats() as PageStats & {
     readonly lastPageNumber: number;

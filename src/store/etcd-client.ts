@@ -5,18 +5,18 @@ import { text } from "node:stream/consumers";
 import { z } from "zod";
 import { messageOf, WeftError } from "../core/index.ts";
 
-/** An entry of etcd. Keys and values are in base64, and numbers are decimal texts. etcd leaves out empty fields. */
+/** An etcd key-value pair, in base64. Numbers are decimal strings and empty fields are omitted. */
 const EtcdEntry = z.object({
   key: z.string(),
   value: z.string().optional(),
-  /** How often the key was written. */
+  /** Number of times the key has been written. */
   version: z.string().optional(),
   mod_revision: z.string(),
   lease: z.string().optional(),
 });
 export type EtcdEntry = z.infer<typeof EtcdEntry>;
 
-/** A member of an etcd cluster. A learner copies the entries, but does not vote. */
+/** An etcd cluster member. A learner replicates data but does not vote. */
 const EtcdMember = z.object({
   ID: z.string(),
   peerURLs: z.array(z.string()).readonly(),
@@ -45,27 +45,27 @@ const answers = {
   "cluster/member/remove": z.unknown(),
 };
 
-/** The calls that weft makes, each with the part of its answer that weft reads. */
+/** The etcd endpoints that weft calls, and the response fields it reads. */
 export type EtcdAnswers = { readonly [Path in keyof typeof answers]: z.infer<(typeof answers)[Path]> };
 const schemas: { readonly [Path in keyof EtcdAnswers]: z.ZodType<EtcdAnswers[Path]> } = answers;
 
-/** A message of a watch. The events of one commit are never divided. An entry without a value was deleted. */
+/** A watch response. One commit's events are never split. An entry with no value is a deletion. */
 const EtcdNews = z.object({
   events: z
     .array(z.object({ kv: EtcdEntry }))
     .readonly()
     .optional(),
-  /** Set if etcd has forgotten the commits that were asked for. */
+  /** Set if the requested revisions have been compacted. */
   compact_revision: z.string().optional(),
 });
 export type EtcdNews = z.infer<typeof EtcdNews>;
 
-/** Returns a key or a value as etcd's JSON has it. */
+/** Encodes a key or value as base64 for etcd's JSON API. */
 export function toEtcd(plain: string): string {
   return Buffer.from(plain).toString("base64");
 }
 
-/** Calls the JSON gateway of etcd (etcd.io/docs/v3.4/dev-guide/api_grpc_gateway) on a Unix socket. */
+/** Client for etcd's JSON gateway (etcd.io/docs/v3.4/dev-guide/api_grpc_gateway) over a Unix socket. */
 export class EtcdClient {
   readonly #socketPath: string;
   readonly #agent = new Agent({ keepAlive: true });
@@ -74,7 +74,7 @@ export class EtcdClient {
     this.#socketPath = socketPath;
   }
 
-  /** Throws STORE if etcd refuses the call or does not answer within `timeoutMs`. The call may still take effect then. */
+  /** Throws STORE on an etcd error or after `timeoutMs`. The call may still have taken effect. */
   async call<Path extends keyof EtcdAnswers>(
     path: Path,
     body: object = {},
@@ -90,7 +90,7 @@ export class EtcdClient {
     }
   }
 
-  /** Yields changes until `signal` fires or the connection breaks. Then it ends or throws. */
+  /** Yields changes. Returns or throws when `signal` aborts or the connection drops. */
   async *watch(create_request: object, signal: AbortSignal): AsyncIterable<EtcdNews> {
     const answer = await this.#send("watch", { create_request }, signal);
     try {
@@ -100,7 +100,7 @@ export class EtcdClient {
         yield EtcdNews.parse(result);
       }
     } finally {
-      answer.on("error", () => {}).destroy(); // the watch has ended, and its reader has got the reason
+      answer.on("error", () => {}).destroy(); // the consumer has already seen any error
     }
   }
 
@@ -117,7 +117,7 @@ export class EtcdClient {
       path: `/v3/${path}`,
       signal,
     });
-    outgoing.on("error", () => {}); // errors after the answer's head reach the reader of its body
+    outgoing.on("error", () => {}); // errors after the headers surface on the response body
     const [answer] = await once(outgoing.end(JSON.stringify(body)), "response");
     return answer;
   }

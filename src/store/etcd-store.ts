@@ -5,41 +5,40 @@ import type { Writes } from "./overlay.ts";
 import type { StoreKey, StoreValue } from "./store.ts";
 import { decodeValue, frozenCopy } from "./value.ts";
 
-/** The parts of an {@link EtcdStore}. */
 export interface EtcdStoreInit {
   readonly client: EtcdClient;
   readonly clock: Clock;
   readonly random: Random;
   readonly jobs: Jobs;
-  /** How long a transaction waits for an etcd that does not answer, in ms. The default outlasts some elections. */
+  /** How long a transaction waits for an unresponsive etcd. The default covers several elections. */
   readonly giveUpAfterMs?: number;
 }
 
 const entryFolder = "store/entries/";
-/** Each commit writes its own id to this key. So etcd's version of the key is the store's revision. */
+/** Every commit writes its ID to this key, so the key's etcd version is the store revision. */
 const commitKey = toEtcd("store/commit");
 const allKeys = { key: toEtcd("store/"), range_end: toEtcd("store0") }; // "0" follows "/"
-/** How many entries one request reads. etcd 3.4 goes through the keys of all later ones too, so the pieces are not small. */
+/** Maximum page size for reads. Large because etcd 3.4 scans all remaining keys for each page. */
 const entriesPerRead = 2500;
-/** etcd limits no answer by its size. So reads take few entries at first and after a failure, and more only while the answers have few bytes. */
+/** etcd can't limit responses by size, so pages start small and grow while responses stay small. */
 const fewEntries = 20;
 const fewBytes = 2_000_000;
-/** The pause before another attempt, in ms. */
+/** Delay between retries. */
 const retryMs = 50;
 
 /**
- * A store that several hosts share by etcd. Reads come from a copy in memory, which a watch keeps up to date, so they may lack the
- * latest commits of other hosts. A transaction sees all commits before it, and runs again if another host commits first.
- * Transactions throw NO_QUORUM if etcd does not answer.
+ * A store replicated across hosts with etcd. Reads come from an in-memory cache fed by a watch, so they may
+ * be slightly stale. A transaction sees all earlier commits and is retried if another host commits first.
+ * Transactions throw NO_QUORUM if etcd does not respond.
  */
 export class EtcdStore extends BatchingStore {
   readonly #init: EtcdStoreInit;
   readonly #closing = new AbortController();
-  /** How far the copy is: by etcd's own count, and by the count of commits. */
+  /** The cache's position, as an etcd revision and as a store revision. */
   #seen = { etcd: 0, commits: 0 };
-  /** When etcd last answered a transaction, in ms of the monotonic clock. */
+  /** When etcd last responded to a transaction, in monotonic ms. */
   #answered = 0;
-  /** The commit that is under way, and the id of the commit that has got its revision. */
+  /** The revision the in-flight commit is aiming for, and the ID of the commit that won it. */
   #pending: { readonly revision: number; winner?: string | undefined } | undefined;
   #onCommit = () => {};
 
@@ -48,7 +47,7 @@ export class EtcdStore extends BatchingStore {
     this.#init = init;
   }
 
-  /** Reads all entries, and follows their changes. Throws STORE if etcd does not answer. */
+  /** Loads all entries and starts watching for changes. Throws STORE if etcd does not respond. */
   static async open(init: EtcdStoreInit): Promise<EtcdStore> {
     const store = new EtcdStore(init);
     await store.#load();
@@ -56,7 +55,7 @@ export class EtcdStore extends BatchingStore {
     return store;
   }
 
-  /** Returns the revision that this host's etcd has applied. A member without a vote answers too. Throws STORE. */
+  /** Returns the revision the local etcd has applied. Works on a learner too. Throws STORE. */
   static async localRevision(client: EtcdClient): Promise<number> {
     const { kvs = [] } = await client.call("kv/range", { key: commitKey, serializable: true });
     return Number(kvs[0]?.version ?? 0);
@@ -78,7 +77,7 @@ export class EtcdStore extends BatchingStore {
     });
   }
 
-  /** Commits writes that are based on the copy. Returns false if another host has committed since. The watch applies them. */
+  /** Commits with compare-and-swap, returning false on conflict. The watch updates the cache. */
   protected override persist(writes: Writes): Promise<boolean> {
     const { client, clock, random } = this.#init;
     const id = toEtcd(newId(random));
@@ -95,7 +94,7 @@ export class EtcdStore extends BatchingStore {
     this.#pending = { revision: this.#seen.commits + 1 };
     const pending = this.#pending;
     let attempts = 0;
-    // The comparison lets only one attempt succeed. If its answer was lost, the watch tells whose commit it was.
+    // At most one attempt can succeed. If its response is lost, the watch shows whose commit won.
     return this.#patiently(clock.monotonic(), "the change may have been made or not", async (timeoutMs) => {
       attempts++;
       if ((await client.call("kv/txn", txn, timeoutMs)).succeeded) pending.winner = id;
@@ -106,7 +105,7 @@ export class EtcdStore extends BatchingStore {
     });
   }
 
-  /** Repeats an attempt until etcd answers. etcd loses requests during an election, so the first attempts do not wait long. */
+  /** Retries until etcd responds. Early timeouts are short, as etcd drops requests in an election. */
   async #patiently<T>(
     since: number,
     outcome: string,
@@ -132,12 +131,12 @@ export class EtcdStore extends BatchingStore {
     );
   }
 
-  /** Waits until the copy has a revision. Throws after `timeoutMs`. */
+  /** Waits until the cache reaches `revision`. Throws after `timeoutMs`. */
   async #reach(revision: number, timeoutMs: number): Promise<void> {
     if (this.#seen.commits >= revision) return;
     const reached = new AbortController();
     this.#onCommit = () => this.#seen.commits >= revision && reached.abort();
-    await this.#init.clock.sleep(timeoutMs, reached.signal).catch(() => {}); // the revision has come
+    await this.#init.clock.sleep(timeoutMs, reached.signal).catch(() => {}); // revision reached
     if (!reached.signal.aborted) throw new Error("the watch of etcd is behind");
   }
 
@@ -163,7 +162,7 @@ export class EtcdStore extends BatchingStore {
     }
   }
 
-  /** Reads everything as it was at one moment, in pieces. Watchers hear of the commits that this host has missed as one commit. */
+  /** Loads a consistent snapshot in pages. Watchers see any missed commits as a single change. */
   async #load(): Promise<void> {
     const { client } = this.#init;
     const { header, kvs: commit = [] } = await client.call("kv/range", { key: commitKey });
@@ -182,7 +181,7 @@ export class EtcdStore extends BatchingStore {
     );
   }
 
-  /** Applies the writes of one of etcd's revisions, if its `entries` have a commit. */
+  /** Applies the writes of one etcd revision, if `entries` includes the commit key. */
   #take(etcdRevision: string, entries: readonly EtcdEntry[], writes: Writes): void {
     const commit = entries.find(({ key }) => key === commitKey);
     this.#seen = { etcd: Number(etcdRevision), commits: Number(commit?.version ?? this.#seen.commits) };
@@ -193,14 +192,14 @@ export class EtcdStore extends BatchingStore {
   }
 }
 
-/** Yields the entries of one of etcd's revisions. Throws STORE. */
+/** Yields all entries at an etcd revision, one page at a time. Throws STORE. */
 async function* piecesAt(client: EtcdClient, revision: string): AsyncIterable<readonly EtcdEntry[]> {
   let key = toEtcd(entryFolder);
   let limit = fewEntries;
   const read = () => client.call("kv/range", { ...allKeys, key, limit, revision });
   for (;;) {
     const { kvs = [], more } = await read().catch(() => {
-      limit = fewEntries; // the second attempt throws the error
+      limit = fewEntries; // retry once with a small page
       return read();
     });
     yield kvs;
@@ -211,7 +210,7 @@ async function* piecesAt(client: EtcdClient, revision: string): AsyncIterable<re
   }
 }
 
-/** Returns the write of the store for which an entry of etcd stands. A commit's id stands for none. */
+/** Converts an etcd entry to a store write, skipping the commit key. */
 function writeOf(entry: EtcdEntry): readonly (readonly [StoreKey, StoreValue | undefined])[] {
   if (entry.key === commitKey) return [];
   const key = nameOf(entry);

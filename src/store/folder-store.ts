@@ -9,7 +9,7 @@ import type {
   TransactionOptions,
 } from "./store.ts";
 
-/** A folder of a store, as a store of its own. Keys are relative to the folder. Closing it does nothing. */
+/** A view of a store under a key prefix. Keys are relative to it, and close() is a no-op. */
 export class FolderStore implements Store {
   readonly #store: Store;
   readonly #folder: string;
@@ -20,7 +20,7 @@ export class FolderStore implements Store {
     this.#folder = folder;
   }
 
-  /** The revision of the whole store. */
+  /** The revision of the underlying store. */
   get revision(): number {
     return this.#store.revision;
   }

@@ -1,4 +1,4 @@
-// The key-value store of the records: in LMDB, in etcd, or in memory.
+// The key-value store for weft's records, backed by LMDB, etcd or memory.
 // Start with store.ts, then table.ts.
 // May import: core.
 

@@ -1,21 +1,18 @@
 import { WeftError } from "../core/index.ts";
 import type { StoreKey } from "./store.ts";
 
-/** Maximum length of a key in bytes, which is also its number of characters, because keys are ASCII. */
+/** Maximum key length. Keys are ASCII, so bytes and characters are equivalent. */
 const maxKeyLength = 500;
 
 const printable = /^[ -~]*$/;
 
-/**
- * Throws INTERNAL unless `key` has 1 to 500 printable ASCII characters. INTERNAL, because weft makes the keys, not its
- * users.
- */
+/** Throws INTERNAL unless `key` is 1 to 500 printable ASCII characters. Keys are never user input. */
 export function checkKey(key: StoreKey): void {
   if (key === "") throw new WeftError("INTERNAL", "invalid store key: it is empty");
   checkPrefix(key);
 }
 
-/** Like {@link checkKey}, but also accepts the empty prefix, with which every key begins. */
+/** Like {@link checkKey}, but also accepts the empty prefix, which matches every key. */
 export function checkPrefix(prefix: string): void {
   if (prefix.length > maxKeyLength) {
     throw new WeftError(
@@ -31,12 +28,10 @@ export function checkPrefix(prefix: string): void {
   }
 }
 
-/**
- * Returns the first text after all keys that begin with `prefix`, or undefined for the empty prefix, which has no end.
- */
+/** Returns the exclusive upper bound for a prefix scan, or undefined for the empty prefix. */
 export function endOfPrefix(prefix: string): string | undefined {
   if (prefix === "") return undefined;
-  // There is never a carry: the highest character of a key is "~", and the character after it is ASCII too.
+  // Incrementing cannot overflow: the highest key character is "~", and the next one is still ASCII.
   const last = prefix.charCodeAt(prefix.length - 1);
   return prefix.slice(0, -1) + String.fromCharCode(last + 1);
 }

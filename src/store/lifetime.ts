@@ -1,13 +1,13 @@
 import { WeftError } from "../core/index.ts";
 
-/** Tracks whether a store may be used, and which commits are in progress. */
+/** Tracks whether a store is usable and which commits are in flight. */
 export class Lifetime {
   readonly #name: string;
   readonly #commits = new Set<Promise<unknown>>();
   #working = false;
   #closed: Promise<void> | undefined;
 
-  /** `name` is the store's name in error messages. */
+  /** `name` identifies the store in error messages. */
   constructor(name: string) {
     this.#name = name;
   }
@@ -22,7 +22,7 @@ export class Lifetime {
     return this.#closed !== undefined;
   }
 
-  /** Throws STORE when the store is closed, and INTERNAL inside a transaction's function. */
+  /** Throws STORE if the store is closed, or INTERNAL if called from a transaction callback. */
   check(): void {
     if (this.#closed !== undefined) throw new WeftError("STORE", `${this.#name} is closed`);
     if (this.#working) {
@@ -33,7 +33,7 @@ export class Lifetime {
     }
   }
 
-  /** Runs a transaction's function. The store itself cannot be used meanwhile. */
+  /** Runs a transaction callback, forbidding direct use of the store until it returns. */
   work<T>(run: () => T): T {
     this.#working = true;
     try {
@@ -43,7 +43,7 @@ export class Lifetime {
     }
   }
 
-  /** Returns `commit`, and makes {@link close} wait for it. */
+  /** Registers `commit` so that {@link close} waits for it, and returns it. */
   track<T>(commit: Promise<T>): Promise<T> {
     this.#commits.add(commit);
     const done = () => this.#commits.delete(commit);
@@ -51,7 +51,7 @@ export class Lifetime {
     return commit;
   }
 
-  /** Refuses all further use. Calls `release` once, when no commit is in progress. */
+  /** Marks the store closed and calls `release` once, after in-flight commits have settled. */
   close(release: () => Promise<void>): Promise<void> {
     this.#closed ??= Promise.allSettled(this.#commits).then(release);
     return this.#closed;

@@ -9,33 +9,30 @@ import { isVersion } from "./schema.ts";
 import type { StoreEntry, StoreKey, StoreReader, StoreValue } from "./store.ts";
 import { decodeValue } from "./value.ts";
 
-/** Metadata of a store, kept apart from the users' entries. */
+/** Store metadata, kept separately from the application data. */
 export interface StoreFacts {
   readonly schema: number;
   readonly revision: number;
 }
 
 interface Tables {
-  /** The users' entries. */
+  /** Application data. */
   readonly data: Database<string, string>;
-  /** {@link StoreFacts}, with each member as decimal text. */
+  /** The {@link StoreFacts} fields, stored as decimal strings. */
   readonly meta: Database<string, string>;
 }
 
-/**
- * Initial size of the memory map, 1 GiB in bytes. LMDB extends it for a larger file. It takes address space, not memory
- * or disk.
- */
+/** Initial mmap size (1 GiB), grown as needed. It uses only address space, not memory or disk. */
 const mapSize = 2 ** 30;
 
 const tableOptions = { encoding: "string" } as const;
 
-/** An LMDB environment with text values. An error of LMDB is thrown as STORE, with the original error as its cause. */
+/** An LMDB environment with string values. LMDB errors are wrapped in STORE errors. */
 export class LmdbDatabase implements StoreReader {
   readonly path: string;
   readonly #root: RootDatabase<string, string>;
   #tables: Tables | undefined;
-  /** Size of the additions that are not on disk yet. Only counted while the disk is nearly full. */
+  /** Bytes added but not yet on disk. Tracked only while the disk is nearly full. */
   #pendingBytes = 0;
 
   private constructor(path: string, root: RootDatabase<string, string>) {
@@ -44,30 +41,29 @@ export class LmdbDatabase implements StoreReader {
     this.#tables = existingTables(root);
   }
 
-  /**
-   * Opens the database in the folder `path`. Creates it if it does not exist, and writes nothing to an existing one.
-   */
+  /** Opens or creates the database in the directory `path`. Does not write to an existing database. */
   static open(path: string): LmdbDatabase {
     return withStoreErrors(path, "be opened", () => {
       prepareFolder(path);
       checkFiles(path);
       const root = open<string, string>(path, {
         ...tableOptions,
-        // lmdb would take a path with a dot in it for the path of a file.
+        // By default, lmdb treats a path that contains a dot as a file.
         noSubdir: false,
         maxDbs: 2,
         mapSize,
-        // Otherwise readers would see commits before they are on disk. Single commits are not slower this way.
+        // Prevents readers from seeing commits before they are on disk. This does not slow down individual
+        // commits.
         overlappingSync: false,
-        // Transactions that are started together share a commit even without this option. With it, lmdb makes an
-        // additional promise for each commit, and nobody could handle its rejection when the disk is full.
+        // Concurrent transactions share a commit even without this option. Enabling it makes lmdb create an
+        // extra promise per commit, which causes an unhandled rejection when the disk is full.
         eventTurnBatching: false,
       });
       return new LmdbDatabase(path, root);
     });
   }
 
-  /** Returns the store's metadata, or undefined if the store was never used. */
+  /** Returns the store's metadata, or undefined if it has not been initialized. */
   facts(): StoreFacts | undefined {
     return withStoreErrors(this.path, "be read", () => {
       const schema = this.#tables?.meta.get("schema");
@@ -103,16 +99,16 @@ export class LmdbDatabase implements StoreReader {
     const texts = withStoreErrors(this.path, "be read", () => {
       const end = endOfPrefix(prefix);
       const bounds = end === undefined ? {} : { start: prefix, end };
-      // Read all entries at once: an open cursor would keep old pages, or point into changed ones.
+      // Read eagerly, since an open cursor would pin old pages or point into modified ones.
       return Array.from(this.#open().data.getRange({ ...bounds, limit }));
     });
     return texts.map(({ key, value }) => ({ key, value: decodeValue(key, value) }));
   }
 
   /**
-   * Runs `body` in a write transaction, which excludes all other writers, also in other processes. Resolves when the
-   * writes are on disk. If `body` throws, only its own writes are rolled back. Calls that are made together share one
-   * commit. Rejects with the error of `body`, or with STORE.
+   * Runs `body` in a write transaction that is exclusive across processes, and resolves once the writes are
+   * on disk. Concurrent calls share a commit, but if `body` throws, only its own writes are rolled back.
+   * Rejects with that error, or with STORE.
    */
   async transact(body: () => void): Promise<void> {
     let thrown: { readonly error: unknown } | undefined;
@@ -137,7 +133,7 @@ export class LmdbDatabase implements StoreReader {
     }
   }
 
-  /** Writes entries. Only for use in {@link transact}. */
+  /** Writes entries. Must be called inside {@link transact}. */
   write(writes: Writes): void {
     const texts = Array.from(writes, ([key, value]) => [key, JSON.stringify(value)] as const); // undefined stays undefined
     withStoreErrors(this.path, "be written", () => {
@@ -150,7 +146,7 @@ export class LmdbDatabase implements StoreReader {
     });
   }
 
-  /** Writes metadata. Only for use in {@link transact}. */
+  /** Writes metadata. Must be called inside {@link transact}. */
   writeFacts(facts: Partial<StoreFacts>): void {
     withStoreErrors(this.path, "be written", () => {
       const { meta } = this.#open();
@@ -158,12 +154,11 @@ export class LmdbDatabase implements StoreReader {
     });
   }
 
-  /** Writes a snapshot of the database into `folder`, as an LMDB database of its own. */
+  /** Writes a snapshot to `folder` as a standalone LMDB database. */
   copyTo(folder: string): Promise<void> {
     return this.#root.backup(folder, true);
   }
 
-  /** Closes the files. The database cannot be used afterwards. */
   async close(): Promise<void> {
     await this.#root.close();
   }
@@ -174,9 +169,10 @@ export class LmdbDatabase implements StoreReader {
   }
 }
 
-/** Returns the tables of a database that was used before. Does not create them. */
+/** Opens the tables of an initialized database without creating them. */
 function existingTables(root: RootDatabase<string, string>): Tables | undefined {
-  // lmdb's types lack the option `create`. If it is false, openDB() returns undefined for a missing table.
+  // `create` is missing from lmdb's type definitions. When false, openDB() returns undefined for a missing
+  // table.
   const options: { encoding: "string"; create: boolean } = { ...tableOptions, create: false };
   const data: Database<string, string> | undefined = root.openDB<string, string>("data", options);
   const meta: Database<string, string> | undefined = root.openDB<string, string>("meta", options);
@@ -187,16 +183,17 @@ function existingTables(root: RootDatabase<string, string>): Tables | undefined 
   return data === undefined || meta === undefined ? undefined : { data, meta };
 }
 
-/** The result of getStats(), which lmdb's types do not describe: the number of entries that LMDB has counted. */
+/** The result of getStats(), which lmdb leaves untyped. */
 interface Stats {
   readonly entryCount: number;
 }
 
 /**
- * Throws when fewer tables or entries are found than LMDB has counted.
+ * Throws if the reachable tables or entries do not match LMDB's own counts.
  *
- * LMDB does not check the pages that it reads, and a damaged page may look empty. weft would then miss records, and
- * remove from the host everything that belongs to them. So this function reads every key, and looks up its entry.
+ * LMDB does not validate the pages it reads, so a corrupt page can look empty. weft would then treat the
+ * missing records as deleted and remove their resources from the host. To detect this, every key is listed
+ * and looked up.
  */
 export function refuseDamaged(
   root: RootDatabase<string, string>,

@@ -1,10 +1,7 @@
 import { statfsSync } from "node:fs";
 import { isWeftError, messageOf, WeftError } from "../core/index.ts";
 
-/**
- * Runs `run`, and converts errors of LMDB and of the file system to a {@link storeError}. A WeftError is thrown
- * unchanged, because its code and message already say what is wrong.
- */
+/** Wraps LMDB and file system errors from `run` in a {@link storeError}. WeftErrors pass through. */
 export function withStoreErrors<T>(path: string, verb: string, run: () => T): T {
   try {
     return run();
@@ -13,7 +10,7 @@ export function withStoreErrors<T>(path: string, verb: string, run: () => T): T 
   }
 }
 
-/** Like {@link withStoreErrors}, for asynchronous work. */
+/** Async version of {@link withStoreErrors}. */
 export async function withStoreErrorsAsync<T>(path: string, verb: string, run: () => Promise<T>): Promise<T> {
   try {
     return await run();
@@ -22,7 +19,7 @@ export async function withStoreErrorsAsync<T>(path: string, verb: string, run: (
   }
 }
 
-/** Returns a STORE error, or DISK_FULL if the disk is full: "the store at PATH could not VERB: REASON". */
+/** Builds a STORE or DISK_FULL error of the form "the store at PATH could not VERB: REASON". */
 export function storeError(path: string, verb: string, cause: unknown): WeftError {
   const failed = `the store at ${path} could not ${verb}: `;
   if (isDiskFull(path, cause)) {
@@ -34,10 +31,10 @@ export function storeError(path: string, verb: string, cause: unknown): WeftErro
   return new WeftError("STORE", failed + why + advice, { cause, details: { path } });
 }
 
-/** The beginnings of LMDB's messages about damaged pages (mdb_strerror()). */
+/** Matches LMDB error messages that indicate corruption (mdb_strerror()). */
 const damageWords = /^MDB_(PAGE_NOTFOUND|CORRUPTED|PANIC|INVALID|BAD_TXN)\b/;
 
-/** Returns the reason why a commit failed. lmdb rejects with an error that only has a promise of the real one. */
+/** Unwraps a commit failure. lmdb exposes the real error only through a `commitError` promise. */
 export async function causeOf(error: unknown): Promise<unknown> {
   if (!(error instanceof Error && "commitError" in error && error.commitError instanceof Promise))
     return error;
@@ -52,20 +49,21 @@ const EIO = 5;
 const ENOSPC = 28;
 const EDQUOT = 122;
 
-/** If less space than this is free, in bytes, a write that was cut short counts as a full disk. */
+/** Free space, in bytes, below which a short write is attributed to a full disk. */
 export const noRoom = 64 * 1024;
 
 function isDiskFull(path: string, cause: unknown): boolean {
   const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
   if (code === ENOSPC || code === EDQUOT || code === "ENOSPC" || code === "EDQUOT") return true;
   if (messageOf(cause).includes("No space left on device")) return true;
-  // The last write to a nearly full disk is cut short. LMDB reports this as an input/output error.
+  // A nearly full disk causes a short write, which LMDB reports as EIO.
   return code === EIO && freeBytes(path) < noRoom;
 }
 
 /**
- * Returns the free space for root on the disk that has `path`, in bytes. ext4 keeps 2 % of the blocks, but at most 4,096, for
- * itself (ext4_calculate_resv_clusters() in fs/ext4/super.c). On other file systems the result is a little too small.
+ * Returns the bytes available to root on the file system containing `path`. Subtracts ext4's internal reserve
+ * of 2% of the blocks, capped at 4,096 (ext4_calculate_resv_clusters() in fs/ext4/super.c), so it slightly
+ * underestimates on other file systems.
  */
 export function freeBytes(path: string): number {
   try {

@@ -12,14 +12,14 @@ import {
 } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 
-/** Names of the files that LMDB keeps in a database's folder. */
+/** The files that LMDB keeps in a database directory. */
 export const dataFile = "data.mdb";
 export const lockFile = "lock.mdb";
 
 /**
- * Layout of an LMDB meta page, as offsets in bytes: magic number, version, page size, the root pages of the two trees,
- * and the number of commits (lmdb-js 3.5: dependencies/lmdb/libraries/liblmdb/mdb.c, struct MDB_meta). The first two
- * pages of a file are meta pages. Commits write to them in turn.
+ * Byte offsets within an LMDB meta page: magic number, version, page size, the two tree roots, and the commit
+ * count (lmdb-js 3.5: dependencies/lmdb/libraries/liblmdb/mdb.c, struct MDB_meta). A file starts with two
+ * meta pages, which commits update alternately.
  */
 const header = {
   bytes: 160,
@@ -33,9 +33,8 @@ const header = {
 } as const;
 
 /**
- * Creates the missing parts of a database: its folder (mode 0700) and its files (mode 0600, because LMDB would make
- * them readable for others). They survive a power cut. LMDB takes an empty file for a new database. Existing files stay
- * as they are.
+ * Durably creates the database directory (mode 0700) and files (mode 0600) if they are missing. The files are
+ * created here because LMDB would make them world-readable. It treats an empty file as a new database.
  */
 export function prepareFolder(path: string): void {
   const folder = resolve(path);
@@ -44,48 +43,44 @@ export function prepareFolder(path: string): void {
   for (const file of missing) closeSync(openSync(file, "a", 0o600));
   if (missing.length > 0) syncFolder(folder);
   if (first === undefined) return;
-  // A new folder is an entry of its parent, so all parents up to the first existing folder are synced.
+  // Each new directory is an entry in its parent, so sync every ancestor up to the first one that already
+  // existed.
   for (let made = folder; made.length >= first.length; made = dirname(made)) syncFolder(dirname(made));
 }
 
 /**
- * Throws when the files cannot be read and written, or when the data file is not an LMDB database. Without this check,
- * lmdb 3.5 would crash the process with SIGSEGV. A data file whose creation was interrupted has no content yet. It is
- * emptied, so that LMDB creates it anew.
+ * Throws if the files are not readable and writable, or if the data file is not an LMDB database, where lmdb
+ * 3.5 would crash with SIGSEGV. A partially created data file holds no data, so it is truncated for LMDB to
+ * reinitialize.
  */
 export function checkFiles(path: string): void {
-  // access(2) instead of open(2): closing any descriptor of the lock file would release all POSIX locks of this process
-  // on it. By these locks, LMDB sees that another handle of this process uses the database.
+  // Use access(2) rather than open(2). Closing any descriptor for the lock file would release all of this
+  // process's POSIX locks on it, which LMDB relies on to detect other open handles.
   accessSync(join(path, lockFile), constants.R_OK | constants.W_OK);
   withFile(join(path, dataFile), "r+", (fd) => {
     if (fstatSync(fd).size > 0 && !isWhole(fd, dataFile)) ftruncateSync(fd);
   });
 }
 
-/**
- * Whether the folder has a data file with a database, whole or damaged. A file whose creation was interrupted has none.
- */
+/** Whether the directory holds a database, even a corrupt one. A partially created one does not count. */
 export function hasDatabase(path: string): boolean {
   const file = join(path, dataFile);
   if (!existsSync(file)) return false;
   try {
     return withFile(file, "r", (fd) => fstatSync(fd).size > 0 && isWhole(fd, dataFile));
   } catch {
-    return true; // opening the database reports what is wrong
+    return true; // opening it will report the error
   }
 }
 
-/** Throws when the file at `path` is not an LMDB database, or is cut short. */
+/** Throws if the file at `path` is truncated or is not an LMDB database. */
 export function checkDataFile(path: string): void {
   withFile(path, "r", (fd) => {
     if (!isWhole(fd, path)) throw new Error(`${path} is incomplete: its creation was interrupted`);
   });
 }
 
-/**
- * Returns false when the creation of an LMDB file was interrupted. Throws when the file is not an LMDB database, or is
- * cut short.
- */
+/** Returns false if the file was only partially created. Throws if it is truncated or not LMDB. */
 function isWhole(fd: number, name: string): boolean {
   const first = metaAt(fd, 0, name);
   const { size } = fstatSync(fd);
@@ -97,7 +92,7 @@ function isWhole(fd: number, name: string): boolean {
   const second = metaAt(fd, first.pageSize, name);
   const { roots, pageSize } = second.commits > first.commits ? second : first;
   const pages = BigInt(Math.floor(size / pageSize));
-  // An empty tree has no root page. Pages below the roots are not checked here, but by checkStore().
+  // An empty tree has no root page. Only the roots are checked here; `checkStore` covers the other pages.
   if (roots.some((root) => root !== noPage && root >= pages))
     throw new Error(`${name} is cut short: restore a backup`);
   return true;
@@ -105,11 +100,11 @@ function isWhole(fd: number, name: string): boolean {
 
 const noPage = 2n ** 64n - 1n;
 
-/** Reads one of the two meta pages. Throws when LMDB did not write it. */
+/** Reads one of the two meta pages. Throws if its magic number or version is wrong. */
 function metaAt(fd: number, at: number, name: string) {
   const bytes = Buffer.alloc(header.bytes);
   const read = readSync(fd, bytes, 0, header.bytes, at);
-  // LMDB uses the machine's byte order. Its builds for Node are little-endian only.
+  // LMDB uses host byte order, and all of its Node builds are little-endian.
   if (read < header.bytes || bytes.readUInt32LE(header.magicAt) !== header.magic) {
     throw new Error(`${name} is not an LMDB database: restore a backup`);
   }
@@ -124,12 +119,12 @@ function metaAt(fd: number, at: number, name: string) {
   };
 }
 
-/** Writes the entries of a folder to disk, so that they survive a power cut. */
+/** Fsyncs a directory so that its entries survive a power failure. */
 export function syncFolder(path: string): void {
   withFile(path, "r", fsyncSync);
 }
 
-/** Writes the content of a file to disk, so that it survives a power cut. */
+/** Fsyncs a file so that its contents survive a power failure. */
 export function syncFile(path: string): void {
   withFile(path, "r+", fsyncSync);
 }

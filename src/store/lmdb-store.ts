@@ -17,23 +17,22 @@ import type {
 } from "./store.ts";
 import { type Commit, Watchers } from "./watchers.ts";
 
-/** Options of {@link LmdbStore.open}. */
 export interface LmdbStoreOptions {
-  /** The database's folder. It is created with mode 0700 if it does not exist. */
+  /** The database directory. Created with mode 0700 if it does not exist. */
   readonly path: string;
-  /** The program's schema version, and the migrations to it. */
+  /** The current schema version and its migrations. */
   readonly schema: Schema;
 }
 
 /**
- * A store in a folder of its own, kept by LMDB.
+ * A store backed by an LMDB database in a dedicated directory.
  *
- * Transactions that are started together share one commit, but each is rolled back alone. A commit is on disk before
- * anybody can read it. A read may return a commit shortly before the commit's promise resolves. Two reads without an
- * `await` in between see the same state.
+ * Concurrent transactions share a commit but roll back independently. A commit becomes visible only once it
+ * is on disk, which may be shortly before its promise resolves. Two reads with no `await` between them see
+ * the same state.
  *
- * Several processes may open the same folder. Their transactions are serializable, but watchers only hear of commits of
- * their own process.
+ * Multiple processes may open the same directory. Their transactions are serializable, but watchers see only
+ * commits from their own process.
  */
 export class LmdbStore implements Store {
   readonly #database: LmdbDatabase;
@@ -46,11 +45,11 @@ export class LmdbStore implements Store {
   }
 
   /**
-   * Opens the store in a folder. Creates it if it does not exist, and migrates it if its schema is older. Each
-   * migration step is one transaction, so the store always has a complete version, even after a crash.
+   * Opens or creates the store and migrates it to the current schema. Each migration step is one transaction,
+   * so a crash never leaves the store between versions.
    *
-   * Throws SCHEMA_NEWER when a later weft wrote the store; nothing is written then. Throws STORE when the store cannot
-   * be opened or migrated, DISK_FULL, and INTERNAL when `schema` is inconsistent.
+   * Throws SCHEMA_NEWER, without writing anything, if the store is from a newer version of weft. Also throws
+   * STORE if it cannot be opened or migrated, DISK_FULL, or INTERNAL if `schema` is inconsistent.
    */
   static async open(options: LmdbStoreOptions): Promise<LmdbStore> {
     const { path, schema } = options;

@@ -15,17 +15,14 @@ import type {
 } from "./store.ts";
 import { type Commit, Watchers } from "./watchers.ts";
 
-/**
- * A store in memory, for tests and for hosts that keep nothing. It ends with the process. Otherwise it behaves like
- * {@link LmdbStore}, with the same errors.
- */
+/** An in-memory store for tests and ephemeral hosts. Otherwise behaves like {@link LmdbStore}. */
 export class MemoryStore implements Store {
   readonly #lifetime: Lifetime;
   readonly #entries = new SortedEntries();
   readonly #watchers = new Watchers(() => this.#lifetime.isClosed);
   #revision = 0;
 
-  /** `name` is the store's name in error messages. */
+  /** `name` identifies the store in error messages. */
   constructor(name = "the store in memory") {
     this.#lifetime = new Lifetime(name);
   }
@@ -62,24 +59,25 @@ export class MemoryStore implements Store {
   }
 
   protected async commit<T>(work: (transaction: Transaction) => T, _: TransactionOptions): Promise<T> {
-    // As in every store, `work` runs after transact() has returned, so that no caller relies on an earlier run.
+    // Defer `work` until after transact() returns, as the other stores do, so that callers cannot rely on it
+    // running synchronously.
     await null;
     const { result, writes } = this.run(work);
     if (writes.size > 0) this.apply({ revision: this.#revision + 1, writes });
     return result;
   }
 
-  /** Runs a transaction's function, and changes nothing. `base` is the store's entries, or an {@link overlay} of them. */
+  /** Runs a transaction callback without committing. `base` may be an {@link overlay} of the entries. */
   protected run<T>(work: (transaction: Transaction) => T, base: StoreReader = this.#entries): WorkOutcome<T> {
     return this.#lifetime.work(() => runWork(base, work));
   }
 
-  /** Returns the store's entries with room for writes. */
+  /** Returns a copy-on-write view of the store's entries. */
   protected overlay(): Overlay {
     return new Overlay(this.#entries);
   }
 
-  /** Makes a commit visible, and tells the watchers. */
+  /** Makes a commit visible and notifies watchers. */
   protected apply(commit: Commit): void {
     for (const [key, value] of commit.writes) this.#entries.set(key, value);
     this.#revision = commit.revision;

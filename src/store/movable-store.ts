@@ -10,10 +10,10 @@ import type {
   TransactionOptions,
 } from "./store.ts";
 
-/** How often a move copies what has changed meanwhile, before it lets the transactions wait. */
+/** Maximum catch-up rounds before a move pauses transactions for the final copy. */
 const mostRounds = 10;
 
-/** A store whose entries can move to another store while it is in use. Its revision is the revision of the current store. */
+/** A store that supports live migration to another backend. `revision` is the current backend's. */
 export class MovableStore implements Store {
   #store: Store;
   #moving: Promise<unknown> | undefined;
@@ -52,8 +52,8 @@ export class MovableStore implements Store {
   }
 
   /**
-   * Copies all entries to `target` in pieces, calls `record` to make the move durable, and uses `target` from then on. Transactions go on
-   * meanwhile, and wait only for the last piece. After an error, the former store stays in use.
+   * Copies all entries to `target` in batches, calls `record` to persist the move, then switches to `target`.
+   * Transactions are paused only for the final copy. On failure, the original store remains in use.
    */
   async moveTo(target: Store, record: () => Promise<void>): Promise<void> {
     const source = this.#store;
@@ -67,7 +67,7 @@ export class MovableStore implements Store {
       return writeInPieces(target, writes);
     };
     const finish = async () => {
-      await source.transact(() => {}, { afterWatchers: true }); // the commits in progress
+      await source.transact(() => {}, { afterWatchers: true }); // drain in-flight commits
       await copy();
       await record();
       this.#store = target;

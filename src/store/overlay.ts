@@ -3,18 +3,18 @@ import { checkKey, checkPrefix } from "./key.ts";
 import type { StoreEntry, StoreKey, StoreReader, StoreValue, Transaction } from "./store.ts";
 import { frozenCopy } from "./value.ts";
 
-/** The net changes of a transaction: keys with their new values, or undefined for deleted keys. The values are frozen. */
+/** A transaction's net changes. Maps each key to its new frozen value, or to undefined if deleted. */
 export type Writes = ReadonlyMap<StoreKey, StoreValue | undefined>;
 
-/** The result of a transaction's function, and its writes. */
+/** A transaction callback's return value and writes. */
 export interface WorkOutcome<T> {
   readonly result: T;
   readonly writes: Writes;
 }
 
 /**
- * Runs `work` with a transaction that reads from `base` and collects the writes apart from it. So nothing has to be
- * undone when `work` throws. Throws the error of `work`, and INTERNAL when `work` is asynchronous.
+ * Runs `work` in a transaction that reads from `base` and buffers its writes, so no rollback is needed on
+ * failure. Propagates errors from `work`, and throws INTERNAL if it is asynchronous.
  */
 export function runWork<T>(base: StoreReader, work: (transaction: Transaction) => T): WorkOutcome<T> {
   const overlay = new Overlay(base);
@@ -22,7 +22,7 @@ export function runWork<T>(base: StoreReader, work: (transaction: Transaction) =
   try {
     const result = work(transaction);
     if (isThenable(result)) {
-      // The transaction is refused anyway, so a later error of the promise does not matter.
+      // The transaction fails regardless, so suppress any later rejection.
       result.then(undefined, () => {});
       throw new WeftError(
         "INTERNAL",
@@ -35,7 +35,7 @@ export function runWork<T>(base: StoreReader, work: (transaction: Transaction) =
   }
 }
 
-/** The entries of a base, changed by writes that the base does not have yet. */
+/** A view of a base reader with uncommitted writes applied on top. */
 export class Overlay implements StoreReader {
   readonly #base: StoreReader;
   readonly #writes = new Map<StoreKey, StoreValue | undefined>();
@@ -65,13 +65,13 @@ export class Overlay implements StoreReader {
 
   /** Sets the value of `key`, or deletes the key if `value` is undefined. */
   set(key: StoreKey, value: StoreValue | undefined): void {
-    // A key that existed only here needs no write.
+    // Deleting a key that exists only in the overlay just cancels the write.
     if (value === undefined && this.#base.get(key) === undefined) this.#writes.delete(key);
     else this.#writes.set(key, value);
   }
 }
 
-/** Refuses invalid keys and values, and any use after its end. */
+/** A transaction that validates keys and values and throws if used after it has ended. */
 class CheckedTransaction implements Transaction {
   readonly #overlay: Overlay;
   #ended = false;

@@ -1,14 +1,15 @@
-// Work on all entries of a store. One transaction would block the daemon, and etcd refuses large ones.
+// Batched bulk operations on a store. A single large transaction would block the daemon, and etcd would
+// reject it.
 
 import { setImmediate } from "node:timers/promises";
 import type { Store, StoreWrite } from "./store.ts";
 
-/** The most entries that one such transaction writes. */
+/** Maximum entries per batch. */
 export const entriesPerPiece = 1000;
-/** A piece takes no further entry when its values have so many characters as JSON. A secret may have half a megabyte. */
+/** Soft limit on a batch's JSON length. Needed because a single secret can be half a megabyte. */
 const charactersPerPiece = 1_000_000;
 
-/** Yields writes in pieces. Other work gets its turn between two pieces. */
+/** Splits writes into batches, yielding to the event loop between them. */
 export async function* piecesOf<Write extends StoreWrite>(
   writes: readonly Write[],
 ): AsyncIterable<readonly Write[]> {
@@ -25,7 +26,7 @@ export async function* piecesOf<Write extends StoreWrite>(
   if (piece.length > 0) yield piece;
 }
 
-/** Puts and deletes entries, in several transactions. After an error or a crash, the store has some of the writes. */
+/** Applies writes in batches. Not atomic: an error or crash can leave them partially applied. */
 export async function writeInPieces(store: Store, writes: readonly StoreWrite[]): Promise<void> {
   for await (const piece of piecesOf(writes))
     await store.transact((transaction) => {
@@ -35,7 +36,7 @@ export async function writeInPieces(store: Store, writes: readonly StoreWrite[])
     });
 }
 
-/** Deletes all entries, in several transactions. After an error or a crash, some may be left. */
+/** Deletes all entries in batches. Not atomic: an error or crash can leave some behind. */
 export async function deleteInPieces(store: Store): Promise<void> {
   for (;;) {
     const piece = Array.from(store.range("", entriesPerPiece), ({ key }) => ({ key, value: undefined }));

@@ -1,5 +1,5 @@
-// The parts of which the schemas of records are made. A schema checks a record's shape. Limits belong to the border at which the data
-// comes in: a record that was once written has to stay readable.
+// Building blocks for record schemas, which validate only the shape. Limits are enforced at the API boundary
+// instead, because a stored record must always remain readable.
 import { isIP } from "node:net";
 import { z } from "zod";
 import {
@@ -12,22 +12,22 @@ import {
   WeftError,
 } from "../core/index.ts";
 
-/** Returns the schema of a record, or of an object in a record. */
+/** Builds a strict, read-only schema for a record or nested object. */
 export function recordOf<Shape extends z.ZodRawShape>(shape: Shape) {
   return z.strictObject(shape).readonly();
 }
 
-/** Returns the schema of a list in a record. */
+/** Builds a read-only array schema. */
 export function arrayOf<Item extends z.ZodType>(item: Item) {
   return z.array(item).readonly();
 }
 
-/** Returns the schema of values by their names, such as labels. */
+/** Builds a schema for a read-only map with string keys, such as labels. */
 export function mapOf<Value extends z.ZodType>(value: Value) {
   return z.record(z.string(), value).readonly();
 }
 
-/** Returns a schema that checks only the shape of a value. A record needs it for a schema of the border, which also has limits. */
+/** Relaxes an API schema for use in stored records by ignoring size limits and unknown keys. */
 export function withoutLimits<T>(schema: z.ZodType<T>): z.ZodType<T> {
   const harmless = ["too_small", "too_big", "unrecognized_keys"];
   return z.custom<T>((value) => {
@@ -45,7 +45,7 @@ function isCidr(text: string): boolean {
   return isIP(address) !== 0 && /^\d{1,3}$/.test(length);
 }
 
-/** The id of a node, network, endpoint, sandbox, service or task. */
+/** The ID of a node, network, endpoint, sandbox, service or task. */
 export const IdText = textOf<Id>("an id", isId);
 /** An address family. */
 export const FamilyNumber = z.literal([4, 6]);
@@ -53,29 +53,30 @@ export const FamilyNumber = z.literal([4, 6]);
 export const AddressText = textOf<IpAddress>("an address", (text) => isIP(text) !== 0);
 /** A subnet, such as 10.0.0.0/24. */
 export const PrefixText = textOf<Prefix>("a subnet", isCidr);
-/** An address with the length of its subnet, such as 10.0.0.7/24. */
+/** An address with a prefix length, such as 10.0.0.7/24. */
 export const InterfaceAddressText = textOf<InterfaceAddress>("an address with a length", isCidr);
-/** A MAC address in lower case, with colons. */
+/** A lowercase, colon-separated MAC address. */
 export const MacText = textOf<MacAddress>("a MAC address", (text) =>
   /^([\da-f]{2}:){5}[\da-f]{2}$/.test(text),
 );
 
-/** Returns what is wrong with a record that is about to be written, without its value. Undefined if {@link readRecord} will take it. */
+/** Validates a record before a write. Returns an error message that omits the value, or undefined. */
 export function faultOf(schema: z.ZodType, record: unknown): string | undefined {
   const wrong = schema.safeParse(record).error?.issues.find(({ code }) => code !== "unrecognized_keys");
   return wrong && `invalid value for ${wrong.path.join(".") || "the record"}: ${wrong.message}`;
 }
 
 /**
- * Returns a stored value as a record. `name` says where the value is from. Throws STORE, without the value: it may be a secret.
+ * Parses a stored value as a record. Throws STORE with `name` but not the value, which may be a secret.
  *
- * A record with unknown fields is from a newer weft. The result keeps these fields, so that a change by this weft loses none.
+ * Unknown fields come from a newer version of weft and are preserved, so that updating the record does not
+ * drop them.
  */
 export function readRecord<R>(schema: z.ZodType<R>, name: string, value: unknown): R {
   const result = schema.safeParse(value);
   if (result.success) return result.data;
   const wrong = result.error.issues.find(({ code }) => code !== "unrecognized_keys");
-  if (wrong === undefined) return value as R; // the schema has checked all fields that it knows
+  if (wrong === undefined) return value as R; // all known fields have been validated
   const part = wrong.path.length === 0 ? "it" : `its field ${wrong.path.join(".")}`;
   const problem = `cannot read the record ${name}, because ${part} is invalid`;
   throw new WeftError("STORE", `${problem}: use the weft that wrote it, or restore a backup`, {

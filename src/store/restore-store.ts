@@ -5,13 +5,13 @@ import { withStoreErrorsAsync } from "./lmdb-errors.ts";
 import { dataFile, lockFile, prepareFolder, syncFile, syncFolder } from "./lmdb-files.ts";
 import type { LmdbStoreOptions } from "./lmdb-store.ts";
 
-/** File name, in the store's folder, of the database that a restored backup replaced. */
+/** The file in the store directory that holds the previous database after a restore. */
 export const formerFile = "data.mdb.former";
 
 /**
- * Replaces the store at `path` by the backup file `from`. Nobody may be using the store. The replaced database is kept
- * beside it as {@link formerFile}, and an older file of that name is removed. The replacement is atomic and durable.
- * Throws STORE and SCHEMA_NEWER when the backup cannot be used, and DISK_FULL.
+ * Atomically and durably replaces the store at `path` with the backup file `from`. The store must not be in
+ * use. The old database is kept as {@link formerFile}, overwriting any earlier one. Throws DISK_FULL, or
+ * STORE or SCHEMA_NEWER if the backup is unusable.
  */
 export async function restoreStore(from: string, { path, schema }: LmdbStoreOptions): Promise<CheckedStore> {
   await withStoreErrorsAsync(from, "be restored", async () => {

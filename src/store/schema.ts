@@ -1,26 +1,23 @@
 import { WeftError } from "../core/index.ts";
 import type { Transaction } from "./store.ts";
 
-/** Changes a store from one schema version to the next. */
+/** Upgrades a store from one schema version to the next. */
 export interface Migration {
-  /** The version before the migration. The version after it is `from + 1`. */
+  /** The version to migrate from. The result is version `from + 1`. */
   readonly from: number;
-  /**
-   * Rewrites the entries that the new version changes. Runs in the same transaction as the change of the version
-   * number.
-   */
+  /** Rewrites the affected entries, in the same transaction that bumps the version. */
   migrate(transaction: Transaction): void;
 }
 
-/** The program's schema version, and the migrations to it. */
+/** The current schema version and its migrations. */
 export interface Schema {
-  /** The version that the program writes: 1, 2, 3... */
+  /** The version that this build writes, starting at 1. */
   readonly version: number;
   /** One migration for each older version that an existing store may have. */
   readonly migrations: readonly Migration[];
 }
 
-/** Throws INTERNAL when the program's own schema is inconsistent. */
+/** Throws INTERNAL if the schema definition is inconsistent. */
 export function checkSchema(schema: Schema): void {
   if (!isVersion(schema.version)) throw defect(`its version ${schema.version} is not 1 or more`);
   const seen = new Set<number>();
@@ -32,8 +29,8 @@ export function checkSchema(schema: Schema): void {
 }
 
 /**
- * Returns the migrations from version `stored` to the schema's version, in order. Throws SCHEMA_NEWER when the store is
- * newer than the program, and STORE when a migration is missing because the store is too old.
+ * Returns the migrations from version `stored` to the current version, in order. Throws SCHEMA_NEWER if the
+ * store is newer than this build, or STORE if it is too old to migrate.
  */
 export function migrationsFrom(stored: number, schema: Schema, path: string): readonly Migration[] {
   if (stored > schema.version) {

@@ -1,9 +1,9 @@
 import type { StoreEntry, StoreKey, StoreReader, StoreValue } from "./store.ts";
 
-/** A page with more keys is split. A new key moves the keys behind it in its page, and no others. */
+/** Pages are split above this size, which bounds the number of keys that an insert has to shift. */
 const mostKeysOfPage = 512;
 
-/** A map from keys to values that can be read in key order. */
+/** A map that supports range scans in key order. */
 export class SortedEntries implements StoreReader {
   readonly #values = new Map<StoreKey, StoreValue>();
   /** The keys of `#values`, sorted. No page is empty. */
@@ -51,19 +51,19 @@ export class SortedEntries implements StoreReader {
     if (page.length === 0) this.#pages.splice(at, 1);
   }
 
-  /** Returns the position of the page that has `key`, or would get it. */
+  /** Returns the index of the page where `key` belongs. */
   #pageOf(key: string): number {
     const pages = this.#pages;
     return firstOf(pages.length - 1, (at) => (pages[at]?.at(-1) ?? "") >= key);
   }
 }
 
-/** Returns the position of `key` in a page, or the position where it belongs. */
+/** Returns the index of `key` in a page, or its insertion point. */
 function positionIn(page: readonly StoreKey[], key: string): number {
   return firstOf(page.length, (at) => (page[at] ?? "") >= key);
 }
 
-/** Returns the first position below `end` from which on a condition holds, or `end`. It is a binary search. */
+/** Binary search for the first index below `end` that satisfies `holds`. Returns `end` if none does. */
 function firstOf(end: number, holds: (position: number) => boolean): number {
   let [low, high] = [0, end];
   while (low < high) {

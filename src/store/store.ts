@@ -1,30 +1,23 @@
 import type { Unsubscribe } from "../core/index.ts";
 
-/**
- * A key: path segments joined by `/`, such as `networks/<id>`. It has at most 500 printable ASCII characters. Entries
- * are ordered by the bytes of their keys.
- */
+/** A slash-separated path such as `networks/<id>`: up to 500 printable ASCII bytes, sorted bytewise. */
 export type StoreKey = string;
 
-/**
- * The value of a key: anything that JSON can represent. Do not change a value that you have read, because it may be
- * shared.
- */
+/** Any JSON-serializable value. Values read from the store may be shared, so do not mutate them. */
 export type StoreValue = unknown;
 
-/** A key with its value. */
 export interface StoreEntry {
   readonly key: StoreKey;
   readonly value: StoreValue;
 }
 
-/** A key that a commit changed, with its new value. The value is undefined if the key was deleted. */
+/** A changed key and its new value, which is undefined if the key was deleted. */
 export interface StoreWrite {
   readonly key: StoreKey;
   readonly value: StoreValue | undefined;
 }
 
-/** The changes of one commit. Watchers are told after the commit is durable. */
+/** The changes in one commit, delivered to watchers once it is durable. */
 export interface StoreChange {
   /** The store's revision after the commit. */
   readonly revision: number;
@@ -39,52 +32,47 @@ export interface StoreReader {
   range(prefix: string): Iterable<StoreEntry>;
 }
 
-/**
- * A view that includes the transaction's own writes. It cannot be used after the transaction's function has returned.
- */
+/** A read-write view that sees its own writes. Invalid once the transaction callback returns. */
 export interface Transaction extends StoreReader {
   put(key: StoreKey, value: StoreValue): void;
   /** Deletes `key`. Returns false if it did not exist. */
   delete(key: StoreKey): boolean;
 }
 
-/** What a transaction asks of its store. */
 export interface TransactionOptions {
-  /** Set if the transaction must see no write of which the watchers have not heard. Its function may then use what they have derived. */
+  /** Run only after watchers have seen all earlier commits, so the callback can rely on derived state. */
   readonly afterWatchers?: boolean;
 }
 
 /**
  * A transactional key-value store.
  *
- * A read returns the last commit that was resolved, or a newer one that is as durable and about to be resolved. It
- * never returns a part of a commit. Transactions are atomic and serializable. Their writes are durable (synced to disk,
- * or agreed by a quorum) before the promise of {@link Store.transact} resolves.
+ * Reads reflect every commit that has resolved, and may reflect a newer one that is already durable. They
+ * never see a partial commit. Transactions are atomic and serializable, and are durable (synced to disk or
+ * accepted by a quorum) before {@link Store.transact} resolves.
  *
- * Invalid keys, and values that JSON cannot represent, throw INTERNAL. A store that is closed, or that cannot read or
- * write, throws STORE.
+ * Invalid keys and non-JSON values throw INTERNAL. I/O failures and use after close throw STORE.
  */
 export interface Store extends StoreReader {
-  /** Number of commits that wrote something. It survives a restart. Transactions that wait at the same time may share a commit. */
+  /** A persistent count of non-empty commits. Concurrent transactions may share one commit. */
   readonly revision: number;
-  /** Returns the entries whose keys begin with `prefix`, in key order. With `limit`, returns only the first ones. */
+  /** Returns up to `limit` entries whose keys start with `prefix`, in key order. */
   range(prefix: string, limit?: number): Iterable<StoreEntry>;
   /**
-   * Runs `work` in a transaction and commits its writes. If `work` throws, nothing is written, and the promise rejects
-   * with that error. `work` must be synchronous and must use nothing but the transaction. It may run more than once,
-   * because a store that several hosts share tries again after a conflict.
+   * Runs `work` in a transaction and commits its writes. If `work` throws, nothing is written and the promise
+   * rejects with that error. `work` must be synchronous and use only the transaction. It may run more than
+   * once, because a distributed store retries on conflict.
    */
   transact<T>(work: (transaction: Transaction) => T, options?: TransactionOptions): Promise<T>;
   /**
-   * Calls `listener` for each later commit that changes keys beginning with `prefix`, and passes only these changes.
-   * The calls come in the order of revisions, before the commit's own promise resolves. No later commit is left out,
-   * but the first one may already have been visible to a read before this call.
+   * Calls `listener` with the changes under `prefix` for each subsequent commit, in revision order and before
+   * the commit's promise resolves. No commit is skipped, but the first one may already have been visible to
+   * reads before this call.
    */
   watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe;
   /**
-   * Writes a snapshot of the store into a new file (mode 0600), which is durable when the promise resolves. Commits
-   * continue meanwhile. Throws FILE_EXISTS, DISK_FULL and STORE; no new file is left then. Absent in stores that keep
-   * nothing.
+   * Durably writes a snapshot to a new file (mode 0600) without blocking commits. Throws FILE_EXISTS,
+   * DISK_FULL or STORE, leaving no partial file. Not implemented by in-memory stores.
    */
   backup?(file: string): Promise<void>;
   /** Waits for the commits in progress, then closes files and connections. */

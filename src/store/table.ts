@@ -3,22 +3,23 @@ import { deepEqual, type Unsubscribe, WeftError } from "../core/index.ts";
 import { faultOf, readRecord } from "./record-schema.ts";
 import type { Store, StoreReader, StoreValue, Transaction } from "./store.ts";
 
-/** Returns the value by which an index finds a record. The value has no slash, and the characters of a key. */
+/** Returns a record's index value, which must contain only valid key characters and no slash. */
 type Indexer<R> = (record: R) => string;
 
 /**
- * The records of one kind, in one folder of a store. A table holds no data, so each method takes a store or a transaction. Keys are
- * relative to the folder. Each method that reads throws STORE for a record that does not fit the schema.
+ * Typed access to the records under one key prefix. A table holds no data itself, so each method takes a
+ * store or transaction. Keys are relative to the prefix. Reads throw STORE if a record does not match the
+ * schema.
  */
 export class Table<R, Index extends string = never> {
-  /** The beginning of the store's keys: the table's name and a slash. */
+  /** The table name followed by a slash. */
   readonly folder: string;
   readonly schema: z.ZodType<R>;
   readonly #indexes: readonly (readonly [string, Indexer<R>])[];
-  /** The records of the values that have passed the schema. A store in memory returns the same value until it changes. */
+  /** Caches validated records by identity. In-memory stores return the same object until it changes. */
   readonly #records = new WeakMap<object, R>();
 
-  /** An index has an entry in the store for each record, and {@link put} and {@link delete} keep these entries. */
+  /** Each secondary index stores one entry per record, maintained by {@link put} and {@link delete}. */
   constructor(name: string, schema: z.ZodType<R>, indexes?: Readonly<Record<Index, Indexer<R>>>) {
     this.folder = `${name}/`;
     this.schema = schema;
@@ -34,13 +35,13 @@ export class Table<R, Index extends string = never> {
     return value === undefined ? undefined : this.read(key, value);
   }
 
-  /** Returns the record that a value of this table stands for. The value must never change. */
+  /** Parses a raw value from this table. The result is cached, so the value must not be mutated. */
   read(key: string, value: StoreValue): R {
     if (typeof value !== "object" || value === null) return readRecord(this.schema, this.folder + key, value);
     const known = this.#records.get(value);
     if (known !== undefined) return known;
     const parsed = readRecord(this.schema, this.folder + key, value);
-    const record = deepEqual(parsed, value) ? (value as R) : parsed; // it is equal, and needs no memory of its own
+    const record = deepEqual(parsed, value) ? (value as R) : parsed; // reuse the stored object to save memory
     this.#records.set(value, record);
     return record;
   }
@@ -52,7 +53,7 @@ export class Table<R, Index extends string = never> {
     );
   }
 
-  /** Like {@link list}, but by their keys. */
+  /** Like {@link list}, but returns a map from key to record. */
   entries(reader: StoreReader, prefix = ""): ReadonlyMap<string, R> {
     const entries = new Map<string, R>();
     for (const entry of reader.range(this.folder + prefix)) {
@@ -62,7 +63,7 @@ export class Table<R, Index extends string = never> {
     return entries;
   }
 
-  /** Returns the records that have `value` in an index, in key order. Reads no other record. */
+  /** Looks up records by secondary index, in key order, without scanning the table. */
   find(reader: StoreReader, index: Index, value: string): readonly R[] {
     const prefix = this.#indexKey(index, value, "");
     return Array.from(reader.range(prefix)).flatMap(
@@ -71,8 +72,9 @@ export class Table<R, Index extends string = never> {
   }
 
   /**
-   * Throws INVALID_OPTION for a record that does not fit the schema. Its type is not enough: a schema can ask for more, and a program in
-   * JavaScript can give values of any type. One such record would keep every reader from the whole table.
+   * Writes a record, or throws INVALID_OPTION if it does not match the schema. Static types are not enough,
+   * since a schema can be stricter and JavaScript callers are unchecked. A single invalid record would make
+   * the whole table unreadable.
    */
   put(transaction: Transaction, key: string, record: R): void {
     const fault = faultOf(this.schema, record);
@@ -97,8 +99,8 @@ export class Table<R, Index extends string = never> {
   }
 
   /**
-   * Calls `listener` for each later commit that changes this table, with the keys of the changed records; see Store.watch(). `values` has
-   * their new values for {@link read}, and undefined for deleted records.
+   * Calls `listener` with the changed keys for each subsequent commit to this table (see `Store.watch`).
+   * `values` holds the new raw values for {@link read}, or undefined for deleted records.
    */
   watch(
     store: Pick<Store, "watch">,
@@ -112,7 +114,7 @@ export class Table<R, Index extends string = never> {
     );
   }
 
-  /** Writes only the entries that change, because each write of a manager goes through etcd. */
+  /** Updates only the index entries that changed, because every write on a manager goes through etcd. */
   #index(transaction: Transaction, key: string, record: R | undefined): void {
     if (this.#indexes.length === 0) return;
     const previous = this.get(transaction, key);

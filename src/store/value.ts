@@ -1,20 +1,20 @@
 import { messageOf, WeftError } from "../core/index.ts";
 import type { StoreKey, StoreValue } from "./store.ts";
 
-/** Maximum nesting depth, more than any record needs. It also finds values that contain themselves. */
+/** Maximum nesting depth. No valid record comes close, and the limit also catches cycles. */
 const maxDepth = 500;
 
-/** What {@link copyOrRefuse} returns for a value that JSON cannot represent. */
+/** Sentinel returned by {@link copyOrRefuse} for a value that JSON cannot represent. */
 const notJson = Symbol("not JSON");
 
 /**
- * Returns a frozen copy of a value, as JSON would give it back: undefined members are left out, and -0 becomes 0. All readers can share
- * the copy. Throws INTERNAL, naming the wrong part, for values that JSON cannot represent: undefined, NaN, infinities, bigints,
- * functions, symbols, array holes, class instances, and values that contain themselves.
+ * Returns a deep-frozen copy that readers can safely share. As in a JSON round trip, undefined properties are
+ * dropped and -0 becomes 0. Throws INTERNAL with the offending path for anything JSON cannot represent:
+ * undefined, NaN, infinities, bigints, functions, symbols, sparse arrays, class instances and cycles.
  */
 export function frozenCopy(key: StoreKey, value: StoreValue): StoreValue {
   const copy = copyOrRefuse(value, 0);
-  if (copy === notJson) checkJson(key, value, []); // it is slower, because it keeps the path for its error message
+  if (copy === notJson) checkJson(key, value, []); // slow path that locates the bad value for the error message
   return copy;
 }
 
@@ -34,7 +34,7 @@ function copyOrRefuse(value: unknown, depth: number): unknown {
   if (prototype !== Object.prototype && prototype !== null) return notJson;
   const members: Record<string, unknown> = {};
   for (const name of Object.keys(value)) {
-    const member: unknown = value[name as keyof typeof value]; // it is one of its keys
+    const member: unknown = value[name as keyof typeof value]; // from Object.keys()
     if (member === undefined) continue;
     const copy = copyOrRefuse(member, depth + 1);
     if (copy === notJson) return notJson;
@@ -44,7 +44,7 @@ function copyOrRefuse(value: unknown, depth: number): unknown {
   return Object.freeze(members);
 }
 
-/** Parses the stored text of a value. Throws STORE when it is not JSON, because then the store is damaged. */
+/** Parses a stored value. Throws STORE on invalid JSON, which means that the store is corrupt. */
 export function decodeValue(key: StoreKey, text: string): StoreValue {
   try {
     return JSON.parse(text);

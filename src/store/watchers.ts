@@ -3,16 +3,15 @@ import { checkPrefix } from "./key.ts";
 import type { Writes } from "./overlay.ts";
 import type { StoreChange, StoreWrite } from "./store.ts";
 
-/** A commit, with its writes. */
 export interface Commit {
   readonly revision: number;
   readonly writes: Writes;
 }
 
-/** Notifies a store's listeners of durable commits, in the order of their revisions. */
+/** Notifies a store's listeners of durable commits, in revision order. */
 export class Watchers {
   readonly #events = new Events<Commit>();
-  /** Commits that are not known to be durable yet, in the order of their revisions. */
+  /** Commits not yet known to be durable, in revision order. */
   #pending: Commit[] = [];
 
   readonly #isClosed: () => boolean;
@@ -21,7 +20,7 @@ export class Watchers {
     this.#isClosed = isClosed;
   }
 
-  /** Calls `listener` for each commit that changes keys beginning with `prefix`, and passes only these changes. */
+  /** Calls `listener` with the changes under `prefix` for each commit that has any. */
   watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
     checkPrefix(prefix);
     return this.#events.subscribe((commit) => {
@@ -29,28 +28,26 @@ export class Watchers {
       try {
         if (change.writes.length > 0) listener(change);
       } catch (error) {
-        // Commits can complete while the store is closing. A listener that then reads it must not crash the process.
+        // Commits can complete while the store is closing. A listener that then reads it must not crash the
+        // process.
         if (!(this.#isClosed() && isWeftError(error, "STORE"))) throw error;
       }
     });
   }
 
-  /** Registers a commit that is not durable yet. Must be called in the order of revisions. */
+  /** Registers a commit that is not yet durable. Must be called in revision order. */
   made(commit: Commit): void {
     this.#pending.push(commit);
   }
 
-  /**
-   * Reports that `commit` is durable. All earlier commits are durable then too, even if they have not been reported
-   * yet.
-   */
+  /** Marks `commit` as durable, which implies that all earlier commits are too, and emits them. */
   durable(commit: Commit): void {
     const ready = this.#pending.filter((other) => other.revision <= commit.revision);
     this.#pending = this.#pending.filter((other) => other.revision > commit.revision);
     for (const each of ready) this.#events.emit(each);
   }
 
-  /** Reports that `commit` failed. The next commit has the same revision. */
+  /** Discards a failed commit. The next commit reuses its revision. */
   lost(commit: Commit): void {
     this.#pending = this.#pending.filter((other) => other !== commit);
   }

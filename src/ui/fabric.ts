@@ -1,84 +1,85 @@
-// What the map knows. The browser gets only this, and so never a container's variables or its command.
+// The data model for the network map. This is all that the browser receives, so it never sees a container's
+// environment variables or command.
 
 import type { Event, Finding, Flow, NodePing } from "../api/index.ts";
 
-/** A node, a network, a service, a container, or something outside of weft. */
+/** A node, network, service, container or external host. */
 export interface Item {
   /** See {@link itemId}. */
   readonly id: string;
   readonly kind: "node" | "network" | "service" | "container" | "external";
   readonly name: string;
-  /** A few words, such as `2/3 tasks`. */
+  /** A short status, such as `2/3 tasks`. */
   readonly state: string;
-  /** The name of the item's node. A node has its own name here. */
+  /** The name of the node that hosts the item. For a node, its own name. */
   readonly node?: string | undefined;
-  /** The id of a task's service. */
+  /** For a task, the item ID of its service. */
   readonly service?: string | undefined;
   readonly engine?: string | undefined;
-  /** Set for a container that should run and does not. */
+  /** Set for a container that should be running but is not. */
   readonly isWaiting?: boolean | undefined;
-  /** The ids of its networks. */
+  /** Item IDs of the attached networks. */
   readonly networks: readonly string[];
   readonly addresses: readonly string[];
-  /** Further facts for people, each with its title. */
+  /** Additional details to display, as title-value pairs. */
   readonly details: readonly (readonly [title: string, text: string])[];
-  /** What `weft trace` calls it as the start of a probe, and as the target. A network's target is its gateway. */
+  /** The item's `weft trace` source and target arguments. For a network, the target is its gateway. */
   readonly traceFrom?: string | undefined;
   readonly traceTo?: string | undefined;
 }
 
-/** Returns the id of an item. A container and a local network need their `node`, because another node may have the same name. */
+/** Builds an item ID. Containers and local networks need `node`, as names are only unique per node. */
 export function itemId(kind: Item["kind"], name: string, node?: string): string {
   return node === undefined ? `${kind}:${name}` : `${kind}:${name}@${node}`;
 }
 
-/** The id of the item that stands for all clients outside of weft. No server has a name with a space. */
+/** ID of the item that represents all external clients. The space prevents hostname collisions. */
 export const outsideClients = itemId("external", "outside clients");
 
-/** The sum of the reports about the flows from one item to one port of another. */
+/** Aggregated flows from one item to a single port on another. */
 export interface Traffic {
-  /** Ids of items. A container may have ended since. */
+  /** Source and destination item IDs. Either may refer to a container that has since exited. */
   readonly from: string;
   readonly to: string;
   readonly fromName: string;
   readonly toName: string;
-  /** Such as `5432/tcp` or `icmp`. */
+  /** For example, `5432/tcp` or `icmp`. */
   readonly port: string;
   readonly verdict: Flow["Verdict"];
   readonly reason: string;
-  /** Connections, or denied packets. */
+  /** Number of connections, or of packets if the traffic was denied. */
   readonly count: number;
   readonly bytesPerSecond: number;
 }
 
-/** A warning or a problem, in the words of `weft doctor`. */
+/** A warning or problem in the `weft doctor` format. */
 export interface Problem extends Finding {
-  /** The ids of the items that it concerns. */
+  /** IDs of the affected items. */
   readonly about: readonly string[];
-  /** Set if packets are lost between the two nodes in `about`. */
+  /** Set if there is packet loss between the two nodes in `about`. */
   readonly isLoss?: true;
 }
 
-/** All that the map shows at one moment. */
+/** A snapshot of everything shown on the map. */
 export interface Fabric {
-  /** The name of the daemon's host. */
+  /** The daemon's hostname. */
   readonly host: string;
   readonly items: readonly Item[];
   readonly traffic: readonly Traffic[];
-  /** The worst first. */
+  /** Most severe first. */
   readonly problems: readonly Problem[];
   readonly pings: readonly NodePing[];
-  /** The newest first. */
+  /** Newest first. */
   readonly events: readonly Event[];
-  /** Each network that has policies, with their names. */
+  /** Policy names for each network that has any. */
   readonly policies: readonly { readonly network: string; readonly names: readonly string[] }[];
-  /** What the map lacks, and why. */
+  /** Messages explaining any data that is missing from the map. */
   readonly gaps: readonly string[];
-  /** Why the daemon does not answer. All else is its last answer then. Empty while it answers. */
+  /** Why the daemon is unreachable, or empty if it is up. If set, the other fields are stale. */
   readonly outage: string;
 }
 
-/** The fabric before the daemon's first answer. */
+/** The initial state, before the daemon's first response. */
 export const emptyFabric: Fabric = {
   host: "",
   items: [],

@@ -1,4 +1,4 @@
-// `weft ui` and `weft graph`: the map of the fabric, as a web page and as text. All of it is a client of the API.
+// `weft ui` and `weft graph`: the network map as a web page and as text. Both are ordinary API clients.
 // Start with watch/fabric-watch.ts, and for the browser's part with page/app.tsx.
 // May import: api, core.
 

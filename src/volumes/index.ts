@@ -1,4 +1,4 @@
-// The host's named volumes: folders that outlive containers, or file systems that weft mounts for them.
+// Named volumes: directories that outlive containers, or filesystems that weft mounts on demand.
 // Start with volumes.ts.
 // May import: api, runtime, cnm, kernel, store, core.
 

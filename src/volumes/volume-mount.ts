@@ -1,4 +1,4 @@
-// A volume with options stands for a call of mount(2). The options are those of Docker's driver `local`
+// A volume with options maps to a mount(2) call. The options match Docker's `local` driver
 // (docs.docker.com/reference/cli/docker/volume/create).
 
 import { lookup } from "node:dns/promises";
@@ -9,7 +9,7 @@ import { checkName } from "../cnm/index.ts";
 import { messageOf, WeftError } from "../core/index.ts";
 import { isKernelError, sys } from "../kernel/index.ts";
 
-/** The words of mount(8) that are flags of mount(2). The file system reads all others. */
+/** mount(8) options that map to mount(2) flags. All others are passed to the filesystem as data. */
 const flagsOfWords: ReadonlyMap<string, number> = new Map([
   ["ro", sys.MS_RDONLY],
   ["nosuid", sys.MS_NOSUID],
@@ -25,7 +25,7 @@ const flagsOfWords: ReadonlyMap<string, number> = new Map([
   ),
 ]);
 
-/** Checks a volume's name and options. Throws INVALID_NAME and INVALID_OPTION. */
+/** Validates a volume's name and options. Throws INVALID_NAME or INVALID_OPTION. */
 export function checkVolume({ Name, Options }: Pick<VolumeCreate, "Name" | "Options">): void {
   checkName("volume", Name);
   const { type, device, o: _, ...unknown } = Options;
@@ -42,7 +42,7 @@ export function checkVolume({ Name, Options }: Pick<VolumeCreate, "Name" | "Opti
     );
 }
 
-/** Mounts a volume that has options. Throws VOLUME_UNAVAILABLE, without the option `o`, which may have a password. */
+/** Mounts a volume. Throws VOLUME_UNAVAILABLE, omitting the `o` option, which may contain a password. */
 export async function mountVolume({ Name, Options }: VolumeCreate, point: string): Promise<void> {
   const { type = "", device = "", o = "" } = Options;
   const words = o.split(",").filter((word) => word !== "");
@@ -55,10 +55,10 @@ export async function mountVolume({ Name, Options }: VolumeCreate, point: string
       words.filter((word) => !flagsOfWords.has(word)),
     );
     await sys.mountSlowly(device, point, type, flags, data.join());
-    // Otherwise the unmount would also reach the mounts below the source of a bind.
+    // Make the mount private, or unmounting it would propagate to submounts of a bind source.
     sys.mount(null, point, null, sys.MS_PRIVATE | sys.MS_REC, null);
     if ((flags & sys.MS_BIND) !== 0 && (flags & ~(sys.MS_BIND | sys.MS_REC)) !== 0)
-      sys.mount(null, point, null, sys.MS_REMOUNT | flags, null); // a new bind ignores the other flags
+      sys.mount(null, point, null, sys.MS_REMOUNT | flags, null); // bind flags need a remount
   } catch (cause) {
     const [, words = messageOf(cause)] =
       (isKernelError(cause) && getSystemErrorMap().get(-cause.errno)) || [];
@@ -69,7 +69,7 @@ export async function mountVolume({ Name, Options }: VolumeCreate, point: string
   }
 }
 
-/** The kernel looks up no names, so a network file system needs its server's address in the option `addr`. */
+/** Resolves an NFS or CIFS server name into the `addr` option, since the kernel doesn't do DNS. */
 async function withServerAddress(
   type: string,
   device: string,

@@ -19,28 +19,28 @@ import { removeTree } from "../runtime/index.ts";
 import { type Store, Table } from "../store/index.ts";
 import { checkVolume, mountVolume } from "./volume-mount.ts";
 
-/** A named volume. `created` is in ms since 1970. */
+/** A stored volume. `created` is a Unix timestamp in ms. */
 const VolumeRecord = VolumeCreate.extend({ created: z.number() });
 type VolumeRecord = z.infer<typeof VolumeRecord>;
 
 const volumeTable = new Table("volume", VolumeRecord);
 
-/** The parts of a daemon that {@link Volumes} uses. */
 export interface VolumesInit {
-  /** The controller's root folder. Its folder `run` is a tmpfs. */
+  /** The controller's root directory. Its `run` subdirectory is a tmpfs. */
   readonly root: string;
   readonly records: Pick<Store, "get" | "range" | "transact">;
-  /** Returns the names of the sandboxes that have a volume, also of stopped ones. */
+  /** Returns the names of the containers that use a volume, including stopped ones. */
   readonly usersOf: (volume: string) => readonly string[];
   readonly clock: Pick<Clock, "now">;
 }
 
-/** Begins the name of a folder whose volume is being removed. No volume's name begins with a dot. */
+/** Prefix for directories pending deletion. It can't collide, as volume names never start with a dot. */
 const removedPrefix = ".removed-";
 
 /**
- * The named volumes of this host. A plain volume is the folder `volumes/NAME/_data`. A volume with options is mounted at
- * `run/volumes/NAME/_data` while sandboxes have it. Nothing ever deletes files there, because they belong to somebody else.
+ * Manages the host's named volumes. A plain volume is the directory `volumes/NAME/_data`. A volume with
+ * options is mounted at `run/volumes/NAME/_data` while in use, and its files are never deleted because weft
+ * doesn't own them.
  */
 export class Volumes implements VolumeOperations {
   readonly #init: VolumesInit;
@@ -54,7 +54,10 @@ export class Volumes implements VolumeOperations {
     this.#mounts = join(init.root, "run/volumes");
   }
 
-  /** Completes interrupted removals, and registers volume directories without a record, such as those kept by a purge. */
+  /**
+   * Completes interrupted removals, and registers volume directories without a record, such as those kept by
+   * a purge.
+   */
   async restore(): Promise<void> {
     for (const name of namesIn(this.#folder))
       if (name.startsWith(removedPrefix)) await removeTree(join(this.#folder, name));
@@ -68,14 +71,14 @@ export class Volumes implements VolumeOperations {
   }
 
   /**
-   * Returns the folder with a volume's files, for a sandbox that starts. Creates and mounts the volume if necessary. Throws INVALID_NAME,
-   * INVALID_OPTION, VOLUME_EXISTS and VOLUME_UNAVAILABLE.
+   * Returns a volume's data directory for a starting container, creating and mounting the volume if needed.
+   * Throws INVALID_NAME, INVALID_OPTION, VOLUME_EXISTS or VOLUME_UNAVAILABLE.
    */
   open(request: VolumeCreate): Promise<string> {
     return this.#lock.run(request.Name, async () => {
       const volume = await this.#create(request);
       const path = this.#pathOf(volume);
-      const mounted = join(dirname(path), "mounted"); // a look at the mount itself would hang with its server
+      const mounted = join(dirname(path), "mounted"); // marker, since stat hangs if the server is down
       if (isPlain(volume) || existsSync(mounted)) return path;
       this.#unmount(volume.Name);
       await mountVolume(volume, path);
@@ -84,7 +87,7 @@ export class Volumes implements VolumeOperations {
     });
   }
 
-  /** Unmounts a volume with options, unless a sandbox has it. */
+  /** Unmounts a volume unless a container still uses it. */
   release(name: string): Promise<void> {
     return this.#lock.run(name, async () => {
       if (this.#init.usersOf(name).length === 0) this.#unmount(name);
@@ -125,7 +128,8 @@ export class Volumes implements VolumeOperations {
           `volume ${name} is in use by sandbox ${UsedBy.slice(0, 3).join(", ")}: remove the sandbox first`,
         );
       this.#unmount(name);
-      // The folder goes first. After a crash, a new volume with this name must not find half of the old files.
+      // Rename the directory first, so that after a crash a new volume with this name can't see half-deleted
+      // data.
       const removed = join(this.#folder, removedPrefix + randomUUID());
       if (existsSync(join(this.#folder, name))) renameSync(join(this.#folder, name), removed);
       await removeTree(removed);
@@ -142,7 +146,10 @@ export class Volumes implements VolumeOperations {
     return { VolumesDeleted };
   }
 
-  /** A request without options means the volume as it is. A folder without a record, as after a restored backup, keeps its files. */
+  /**
+   * Gets or creates a volume. A request without options matches any existing volume of that name. A directory
+   * with no record, as after restoring a backup, is adopted with its files.
+   */
   async #create(request: VolumeCreate): Promise<VolumeRecord> {
     checkVolume(request);
     const { records, clock } = this.#init;
@@ -156,7 +163,7 @@ export class Volumes implements VolumeOperations {
     if (known === undefined)
       await records.transact((transaction) => volumeTable.put(transaction, volume.Name, volume));
     if (!isPlain(volume)) return volume;
-    mkdirSync(this.#folder, { recursive: true, mode: 0o700 }); // a volume may have set-uid programs
+    mkdirSync(this.#folder, { recursive: true, mode: 0o700 }); // may contain setuid binaries
     mkdirSync(this.#pathOf(volume), { recursive: true, mode: 0o755 });
     return volume;
   }
@@ -167,9 +174,9 @@ export class Volumes implements VolumeOperations {
     try {
       sys.umount(join(folder, "_data"), sys.MNT_DETACH);
     } catch (error) {
-      if (!isKernelError(error, "EINVAL", "ENOENT")) throw error; // otherwise nothing is mounted
+      if (!isKernelError(error, "EINVAL", "ENOENT")) throw error; // both mean not mounted
     }
-    if (existsSync(join(folder, "_data"))) rmdirSync(join(folder, "_data")); // it refuses a folder with files
+    if (existsSync(join(folder, "_data"))) rmdirSync(join(folder, "_data")); // fails safely if not empty
     rmSync(folder, { recursive: true });
   }
 
@@ -189,7 +196,7 @@ export class Volumes implements VolumeOperations {
   }
 }
 
-/** Returns a test for the filters `name`, `label` and `dangling`. Throws INVALID_OPTION. */
+/** Builds a predicate for the `name`, `label` and `dangling` filters. Throws INVALID_OPTION. */
 export function volumeFilter(
   filters: Filters,
 ): (volume: Pick<Volume, "Name" | "Labels" | "UsedBy">) => boolean {

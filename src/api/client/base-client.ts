@@ -4,15 +4,14 @@ import { type ApiRequest, Connection, type DaemonAddress } from "./connection.ts
 import { checkLength, linesOf } from "./lines.ts";
 import { type Call, requestOf } from "./request-of.ts";
 
-/** The options of a client. */
 export type ClientOptions = DaemonAddress & {
-  /** Keep connections open for later GET requests. Off by default, because a command sends one request and ends. */
+  /** Reuse connections for GET requests. Off by default, since a CLI command sends one request and exits. */
   readonly keepAlive?: boolean;
-  /** Aborts all requests and streams of this client. The daemon still completes the changes that it has begun. */
+  /** Aborts all of this client's requests and streams. The daemon still finishes changes in progress. */
   readonly signal?: AbortSignal;
 };
 
-/** Sends the requests of the generated WeftClient. It has a method for each form of an answer. */
+/** Transport for the generated WeftClient, with one method per response format. */
 export class BaseClient {
   readonly #connection: Connection;
   readonly #signal: AbortSignal | undefined;
@@ -22,7 +21,7 @@ export class BaseClient {
     this.#signal = signal;
   }
 
-  /** Closes the kept connections. Only needed with `keepAlive`. */
+  /** Closes pooled connections. Only needed with `keepAlive`. */
   close(): void {
     this.#connection.close();
   }
@@ -55,17 +54,18 @@ export class BaseClient {
     return new Channel(connection, peer, this.#signal);
   }
 
-  /** Yields the body of the answer. Every request but that for a channel passes here. */
+  /** Yields the response body. All requests except channel upgrades go through this method. */
   protected async *send(request: ApiRequest): AsyncGenerator<Uint8Array> {
     const answer = await this.#connection.send(request, this.#signal);
     yield* this.#connection.chunks(answer, this.#signal);
   }
 }
 
-/** Parses an answer as `T`, the type of the route's schema. An empty answer is undefined. */
+/** Parses a response body as `T`, the route's schema type. An empty body yields undefined. */
 function parse<T>(text: string): T {
   try {
-    // The answer comes from the user's own daemon. A check would load zod, which slows the start of every command.
+    // Not validated: the response comes from the user's own daemon, and loading zod would slow down CLI
+    // startup.
     return (text === "" ? undefined : JSON.parse(text)) as T;
   } catch (cause) {
     throw new WeftError("INVALID_RESPONSE", "the daemon's answer is not valid JSON", { cause });

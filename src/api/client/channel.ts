@@ -5,20 +5,20 @@ import { channelOptions, channelPaths, connectionWindowBytes, widenWindow } from
 import type { ChannelAttach, ChannelControl, ChannelExecInput } from "../schema/index.ts";
 import { errorOfAnswer } from "./connection.ts";
 
-/** The longest answer that is no output, in bytes. The other end may be a hostile worker. */
+/** Size limit for responses other than process output. The peer may be a malicious worker. */
 const longestAnswer = 65_536;
 
-/** A connection to one container. It carries one process, and any number of connections to the container's ports. */
+/** A connection to one container, multiplexing one process and any number of forwarded ports. */
 export class Channel {
-  /** What is at the other end, such as `task web.1.0123456789ab on node2`. */
+  /** Describes the remote container, such as `task web.1.0123456789ab on node2`. */
   readonly peer: string;
   readonly #session: ClientHttp2Session;
   readonly #connection: Duplex;
 
-  /** `connection` has been upgraded. `signal` closes the channel. */
+  /** `connection` must already be upgraded. Aborting `signal` closes the channel. */
   constructor(connection: Duplex, peer: string, signal?: AbortSignal) {
     this.peer = peer;
-    // Loaded here, because most commands open no channel.
+    // Loaded lazily, because most commands never open a channel.
     const { connect } = process.getBuiltinModule("node:http2");
     const session = connect("http://weft", {
       ...channelOptions,
@@ -34,32 +34,38 @@ export class Channel {
     this.#session = session;
   }
 
-  /** Starts another program in the container. It ends when the channel closes. Its methods throw RESPONSE_LOST and the daemon's errors. */
+  /**
+   * Runs an additional process in the container. The process is terminated when the channel closes. Its
+   * methods throw RESPONSE_LOST or the daemon's error.
+   */
   exec(request: ChannelExecInput): AttachedProcess {
     return this.#process(channelPaths.exec, request);
   }
 
-  /** Connects to the command of a sandbox. It goes on when the channel closes. Throws as {@link exec} does. */
+  /** Attaches to the container's main process, which outlives the channel. Throws like {@link exec}. */
   attach(request: ChannelAttach): AttachedProcess {
     return this.#process(channelPaths.attach, request);
   }
 
-  /** Connects to a TCP port of the container. Throws CONNECTION_FAILED, TASK_NOT_RUNNING, CONTAINER_NOT_RUNNING and RESPONSE_LOST. */
+  /**
+   * Connects to a TCP port of the container. Throws CONNECTION_FAILED, TASK_NOT_RUNNING, CONTAINER_NOT_RUNNING
+   * and RESPONSE_LOST.
+   */
   async connect(port: number): Promise<Duplex> {
     const stream = this.#request(`${channelPaths.port}${port}`);
     await this.#accepted(stream);
     return stream;
   }
 
-  /** Closes the channel when its open connections have ended. */
+  /** Closes the channel gracefully, after its open streams finish. */
   end(): void {
     this.#session.close();
   }
 
-  /** Closes the channel at once. */
+  /** Closes the channel immediately. */
   close(): void {
     this.#session.destroy();
-    this.#connection.destroy(); // the session would first wait until the other end has taken all
+    this.#connection.destroy(); // the session would wait for the peer to drain pending writes
   }
 
   #process(path: string, request: ChannelExecInput | ChannelAttach): AttachedProcess {
@@ -70,7 +76,7 @@ export class Channel {
       void control.write(`${JSON.stringify(message)}\n`);
     send(request);
     const status = this.#exitStatus(control);
-    status.catch(() => {}); // a client that has left does not ask for it
+    status.catch(() => {}); // never awaited if the client detaches
     const lost = () => this.#lost();
     let hasLeft = false;
     return {
@@ -105,7 +111,7 @@ export class Channel {
     return this.#session.request({ ":method": "POST", ":path": path }).on("error", () => {}); // `close` follows
   }
 
-  /** Resolves when the answer has begun with status 200. Throws the error that the daemon has answered. */
+  /** Resolves on a 200 response header. Otherwise throws the error that the daemon returned. */
   async #accepted(stream: ClientHttp2Stream): Promise<void> {
     const status = await new Promise<number>((resolve, reject) => {
       stream.once("response", (headers) => resolve(headers[":status"] ?? 0));
@@ -146,14 +152,15 @@ export class Channel {
 }
 
 /**
- * Returns the same connection with room for all that the other end may send. Node's HTTP/2 reads nothing while it waits for a write.
- * Without this room, two ends that both send much would wait for each other for ever.
+ * Wraps the connection in a read buffer large enough for everything the peer may have in flight. Node's
+ * HTTP/2 stops reading while a write is pending, so heavy traffic in both directions would otherwise
+ * deadlock.
  */
 function readingAhead(connection: Duplex): Duplex {
   const ahead = new Duplex({
     readableHighWaterMark: 2 * connectionWindowBytes,
     read: () => connection.resume(),
-    // After an error, the connection closes.
+    // Write errors can be ignored here because they close the connection.
     writev: (chunks, done) => connection.write(Buffer.concat(chunks.map(({ chunk }) => chunk)), () => done()),
     final: (done) => connection.end(() => done()),
     destroy: (error, done) => {

@@ -3,13 +3,14 @@ import { Duplex } from "node:stream";
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 import { CertificateFilter, filteredTls, muteAfterEnd, recordHeaderBytes } from "../certificate-filter.ts";
 
-/** The most that a server may send until its handshake is done, in bytes. A manager sends its certificate and two CAs at most. */
+/** Size limit for the server's handshake. A manager sends its certificate and at most two CAs. */
 const handshakeBytes = 5000;
 
 /**
- * Opens a TLS 1.3 connection as tls.connect() does, to a server that may be hostile. The socket fails with the code
- * ERR_TLS_HANDSHAKE_TOO_LARGE if the server sends more than a manager would: OpenSSL checks every signature of a made-up chain.
- * It fails with ERR_TLS_CERT_KEY if the server sends another kind of key; see {@link CertificateFilter}.
+ * Like tls.connect() with TLS 1.3, but hardened against a malicious server. Fails with
+ * ERR_TLS_HANDSHAKE_TOO_LARGE if the handshake is larger than a manager's, since OpenSSL would verify every
+ * signature in a forged chain. Fails with ERR_TLS_CERT_KEY on an unsupported key type; see
+ * {@link CertificateFilter}.
  */
 export function connectTls(options: ConnectionOptions): TLSSocket {
   const { host = "", port = 0, lookup } = options;
@@ -23,10 +24,10 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
       done(error);
     },
   });
-  // The command line loads this file too, and should not wait for TLS.
+  // Loaded lazily, because the CLI imports this file and node:tls would slow down its startup.
   const socket = process.getBuiltinModule("node:tls").connect({ ...options, ...filteredTls, socket: gate });
   let left = handshakeBytes;
-  /** What the server has sent and OpenSSL has not got. */
+  /** Bytes received from the server but not yet passed to OpenSSL. */
   let held: Buffer = Buffer.alloc(0);
   const pass = () => {
     let wantsMore = true;
@@ -57,13 +58,13 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
     .on("error", (error) => socket.destroy(error));
   socket.once("close", () => connection.destroy());
 
-  // For checkServerIdentity, Node converts all certificates that the server has sent, also those that no CA has signed. A long OID in
-  // one of them crashes the process. The server's own certificate was verified before.
+  // For checkServerIdentity, Node converts every certificate that the server sent, even untrusted ones, and a
+  // long OID in any of them crashes the process. Expose only the leaf certificate, which is already verified.
   const ownCertificate = socket.getPeerCertificate.bind(socket, false);
   return Object.assign(socket, {
     getPeerCertificate: ownCertificate,
-    allowHalfOpen: false, // otherwise an agent would keep a connection that the server has closed
-    // An idle connection of an agent must not keep the process alive.
+    allowHalfOpen: false, // or the HTTP agent would pool connections closed by the server
+    // An idle pooled connection must not keep the process alive.
     ref: () => connection.ref() && socket,
     unref: () => connection.unref() && socket,
   });

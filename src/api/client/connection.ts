@@ -15,54 +15,56 @@ import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
 import type { PlanRequest } from "../schema/index.ts";
 import { connectTls } from "./connect-tls.ts";
 
-/** How often to retry when the queue of the daemon's socket is full, and the pause between two attempts in ms. */
+/** Retry count and delay for when the listen backlog of the daemon's socket is full. */
 const fullQueueRetries = 40;
 const fullQueueWaitMs = 25;
 
-/** Inside the class Connection, TypeScript 7 would take the first key for the class, and rename it. */
+/**
+ * Defined outside the class, where TypeScript 7 would confuse the first key with the class name and rename
+ * it.
+ */
 const upgradeHeaders = { Connection: "Upgrade", Upgrade: upgradeProtocol, "Content-Length": 0 };
 
-/** A request to the daemon. */
 export interface ApiRequest {
   readonly Method: "GET" | PlanRequest["Method"];
-  /** The path with its query. */
+  /** Includes the query string. */
   readonly Path: string;
   readonly Body?: unknown;
   /** Sent as `Authorization: Bearer TOKEN`. */
   readonly token?: string;
-  /** Set if the request does no harm when it arrives twice. It can then use a kept connection, as GET does. */
+  /** Marks the request as safe to retry, so it can use a pooled connection like a GET. */
   readonly isIdempotent?: true;
-  /** Only {@link Connection.upgrade} sets it. */
+  /** Set only by {@link Connection.upgrade}. */
   readonly isUpgrade?: true;
 }
 
-/** Where a daemon listens: on a Unix socket of this host, or behind a transport such as ssh. */
+/** How to reach a daemon: a local Unix socket, or a custom transport such as SSH. */
 export type DaemonAddress =
   | {
-      /** Path of the daemon's Unix socket. The default of `weft up` is /run/weft/weft.sock. */
+      /** Path of the daemon's Unix socket. `weft up` uses /run/weft/weft.sock by default. */
       readonly socketPath: string;
     }
   | {
-      /** The daemon's name in messages, such as `ssh://root@a.example.org`. */
+      /** Identifies the daemon in error messages, such as `ssh://root@a.example.org`. */
       readonly name: string;
-      /** Opens one byte stream to the daemon's socket. Each direction can end by itself. Rejects with a WeftError. */
+      /** Opens a byte stream to the daemon's socket. Must support half-close. Rejects with a WeftError. */
       readonly connect: () => Promise<Duplex>;
     };
 
-/** Where a server listens: a daemon, or a cluster's manager on a TCP port. */
+/** Address of a daemon, or of a manager's TLS port. */
 export type ServerAddress =
   | DaemonAddress
   | { readonly host: string; readonly port: number; readonly tls: ConnectionOptions };
 
-/** Sends requests to the daemon, or to a manager. */
+/** Sends HTTP requests to a daemon or a manager. */
 export class Connection {
   readonly #server: ServerAddress;
   readonly #agent: http.Agent | undefined;
 
   /**
-   * With `keepAlive`, GET requests share connections that stay open until {@link close}. Every other request opens its
-   * own connection. The daemon may close an idle connection just when a request is sent on it, and a change must not be
-   * requested twice.
+   * With `keepAlive`, GET requests share a connection pool until {@link close}. Non-idempotent requests
+   * always use a new connection: the daemon may close an idle one just as a request is sent, and retrying
+   * could apply a change twice.
    */
   constructor(server: ServerAddress, keepAlive: boolean) {
     this.#server = server;
@@ -74,15 +76,15 @@ export class Connection {
     else this.#agent = new http.Agent({ keepAlive: true });
   }
 
-  /** Closes the kept connections. */
+  /** Closes pooled connections. */
   close(): void {
     this.#agent?.destroy();
   }
 
   /**
-   * Sends a request and resolves when the head of the answer has arrived. Throws the error that the server answered, or
-   * RESPONSE_LOST or ABORTED. If it cannot reach the daemon, throws DAEMON_UNREACHABLE or DAEMON_FORBIDDEN; for a manager
-   * MANAGER_UNREACHABLE, CERTIFICATE_REJECTED, and the errors of the connection's own checks.
+   * Sends a request and resolves once the response headers arrive. Throws the server's error, RESPONSE_LOST or
+   * ABORTED. Failing to connect throws DAEMON_UNREACHABLE or DAEMON_FORBIDDEN for a daemon, and
+   * MANAGER_UNREACHABLE, CERTIFICATE_REJECTED or an error from the custom TLS checks for a manager.
    */
   async send(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
     const answer = await this.#reach(request, signal);
@@ -91,7 +93,10 @@ export class Connection {
     throw errorOfAnswer(status, await this.text(answer, signal));
   }
 
-  /** Sends a request whose connection then carries bytes in both directions. `peer` says what is at the other end. Throws as {@link send} does. */
+  /**
+   * Upgrades a request to a bidirectional byte stream. `peer` describes the remote end. Throws like
+   * {@link send}.
+   */
   async upgrade(
     request: ApiRequest,
     signal: AbortSignal | undefined,
@@ -102,14 +107,14 @@ export class Connection {
     return { connection: socket, peer: decodeURIComponent(String(headers[peerHeader] ?? "")) };
   }
 
-  /** Returns the whole body of an answer. Throws RESPONSE_LOST when it is incomplete, and ABORTED when `signal` fired. */
+  /** Reads the full response body. Throws RESPONSE_LOST if it is truncated, or ABORTED if `signal` fires. */
   async text(answer: http.IncomingMessage, signal: AbortSignal | undefined): Promise<string> {
     const chunks: Buffer[] = [];
     for await (const chunk of this.chunks(answer, signal)) chunks.push(chunk);
     return Buffer.concat(chunks).toString("utf8");
   }
 
-  /** Yields an answer's body as it arrives. Leaving the loop closes the connection. */
+  /** Streams the response body. Breaking out of the loop closes the connection. */
   async *chunks(answer: http.IncomingMessage, signal: AbortSignal | undefined): AsyncGenerator<Buffer> {
     try {
       for await (const chunk of answer) yield chunk;
@@ -129,7 +134,7 @@ export class Connection {
           agent = undefined; // the daemon has closed the idle connection
           continue;
         }
-        // A Unix socket with a full queue refuses at once, where TCP would wait (EAGAIN in connect(2)).
+        // Unlike TCP, a Unix socket with a full backlog fails immediately (EAGAIN in connect(2)).
         if (codeOf(error) !== "EAGAIN" || attempt >= fullQueueRetries) throw this.#failure(error, signal);
         await delay(fullQueueWaitMs);
       }
@@ -157,7 +162,7 @@ export class Connection {
     return outgoing.end(body);
   }
 
-  /** Uses no agent for a connection that is not kept. An agent's first request takes 5 ms of a command's 100 ms. */
+  /** One-off connections bypass the HTTP agent, which adds 5 ms to a 100 ms CLI command. */
   #connectionOptions(agent: http.Agent | undefined, signal: AbortSignal | undefined): http.RequestOptions {
     const server = this.#server;
     if ("tls" in server) {
@@ -186,7 +191,7 @@ export class Connection {
   }
 }
 
-/** A server's name in messages, and the error for a request that cannot have arrived there. */
+/** The server's name for messages, plus an error if the request definitely never reached it. */
 interface Failure {
   readonly subject: string;
   readonly unreachable: WeftError | undefined;
@@ -222,7 +227,7 @@ function managerFailure(
 ): Failure {
   const subject = `the manager at ${host}, port ${port}`;
   const init = { cause, details: { host, port } };
-  // Node names errors of the TLS handshake after OpenSSL's codes, such as CERT_HAS_EXPIRED.
+  // Node uses OpenSSL's codes for TLS handshake errors, such as CERT_HAS_EXPIRED.
   if (/CERT|SIGNATURE|_TLS_|_SSL_|PURPOSE|INVALID_CA|PATH_LENGTH|UNSPECIFIED/.test(String(codeOf(cause)))) {
     const advice = certificateAdvice(String(codeOf(cause)));
     const message = `the machine at ${host}, port ${port}, does not prove that it is a manager of this cluster: ${messageOf(cause)}${advice}`;
@@ -237,13 +242,13 @@ function open({ host, port, tls }: Extract<ServerAddress, { readonly tls: unknow
   return connectTls({ ...tls, host, port });
 }
 
-/** Returns a request's `createConnection`. A request that has no connection yet ignores its signal, so this function obeys it. */
+/** Builds a `createConnection` callback that honors `signal`, which Node ignores until connected. */
 function connectBy(
   connect: () => Promise<Duplex>,
   signal: AbortSignal | undefined,
 ): NonNullable<http.RequestOptions["createConnection"]> {
   return (_options, done) => {
-    // Node's types ask for a stream beside an error, but Node does not read it.
+    // Node's typings require a stream alongside the error, but it is never used.
     const fail = done as (error: Error) => void;
     const abort = () => fail(signal?.reason);
     signal?.addEventListener("abort", abort);
@@ -258,17 +263,17 @@ function connectBy(
   };
 }
 
-/** Loads the module on first use: it takes some ms, and most commands talk to a Unix socket. */
+/** Loads node:https lazily: it takes several ms, and most commands use a Unix socket. */
 function loadHttps() {
   return process.getBuiltinModule("node:https");
 }
 
-/** Resolves with the head of the answer. Later errors reach the reader of the body. */
+/** Resolves once the response headers arrive. Later errors surface while reading the body. */
 function answerTo(outgoing: http.ClientRequest): Promise<http.IncomingMessage> {
   return new Promise((resolve, reject) => {
     outgoing.on("response", resolve);
     outgoing.on("upgrade", (answer, socket, head) => {
-      socket.on("error", () => {}); // its reader sees that it closes
+      socket.on("error", () => {}); // the reader will see `close`
       socket.unshift(head);
       resolve(answer);
     });
@@ -276,9 +281,9 @@ function answerTo(outgoing: http.ClientRequest): Promise<http.IncomingMessage> {
   });
 }
 
-/** Whether a request did not even leave, because there was no connection. */
+/** Whether the connection attempt failed, meaning that the request was never sent. */
 function isConnectError(error: unknown): boolean {
-  // Node throws such an error when it could connect to none of a host's addresses.
+  // Node throws an AggregateError when all of a host's addresses fail.
   if (error instanceof AggregateError) return error.errors.every(isConnectError);
   return (
     error instanceof Error && "syscall" in error && /^(connect|getaddrinfo)$/.test(String(error.syscall))
@@ -290,8 +295,8 @@ function codeOf(error: unknown): unknown {
 }
 
 /**
- * Converts a refused request's answer to the WeftError that the daemon threw. A code that this version does not know,
- * from a newer daemon, becomes INVALID_RESPONSE with the daemon's message. The details then contain the code.
+ * Converts an error response back into the WeftError that the daemon threw. An unknown code from a newer
+ * daemon becomes INVALID_RESPONSE, keeping the message and putting the original code in the details.
  */
 export function errorOfAnswer(status: number, text: string): WeftError {
   const body = parse(text);
@@ -316,7 +321,7 @@ function parse(text: string): ErrorAnswer | undefined {
   try {
     body = JSON.parse(text);
   } catch {
-    return undefined; // the caller reports an answer without an error message
+    return undefined; // the caller reports the missing error message
   }
   if (typeof body !== "object" || body === null || !("message" in body) || !("code" in body))
     return undefined;

@@ -1,19 +1,19 @@
 import { WeftError } from "../../core/index.ts";
 
-/** The longest answer, and the longest line of a stream, in bytes. The daemon may be on a host that the user trusts less than this one. */
+/** Size limit for a response or a streamed line. The daemon may run on a less trusted host. */
 const longestBytes = 256 * 1024 * 1024;
 
-/** Throws INVALID_RESPONSE if so many bytes are too many for an answer or a line. */
+/** Throws INVALID_RESPONSE if a response or line exceeds the size limit. */
 export function checkLength(bytes: number): void {
   if (bytes > longestBytes) throw new WeftError("INVALID_RESPONSE", "the daemon's answer has no end");
 }
 
-/** Yields the lines of a UTF-8 stream without line ends. Skips empty lines. The last line needs no line end. */
+/** Splits a UTF-8 stream into non-empty lines, without newlines. The final newline is optional. */
 export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   const decoder = new TextDecoder();
   let rest = "";
   for await (const chunk of chunks) {
-    // A line may have megabytes, so only the new chunk is searched.
+    // Lines can be megabytes long, so only scan the new chunk.
     const [first = "", ...others] = decoder.decode(chunk, { stream: true }).split("\n");
     const lines = [rest + first, ...others];
     rest = lines.pop() ?? "";
@@ -24,19 +24,19 @@ export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerato
   if (rest !== "") yield rest;
 }
 
-/** A line of a command's output, or a piece of a line. */
+/** A full or partial line of container output. */
 export interface LogLine {
   /** RFC 3339 with nanoseconds. */
   readonly time: string;
   readonly stream: "stdout" | "stderr";
-  /** The output as written. Ends with a newline, unless the next piece continues the line. */
+  /** Raw output. Ends with a newline unless the line is partial. */
   readonly text: Uint8Array;
 }
 
 const newline = 0x0a;
 const format = /^(\S+) (stdout|stderr) ([FP])\S* /;
 
-/** Parses the CRI's log format. Chunks may end anywhere in a line. Throws INVALID_RESPONSE for an invalid line. */
+/** Parses the CRI log format. Lines may span chunks. Throws INVALID_RESPONSE on a malformed line. */
 export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<LogLine> {
   let rest = Buffer.alloc(0);
   for await (const chunk of chunks) {

@@ -3,11 +3,11 @@ import { type ApiRequest, errorOfAnswer } from "./connection.ts";
 import { WeftClient } from "./weft-client.ts";
 
 /**
- * A client that changes nothing: the daemon only plans its changes. Each method returns what the change would return,
- * and throws the error that the daemon would answer. GET requests are answered as by {@link WeftClient}.
+ * A dry-run client: the daemon plans each change without applying it. Methods return or throw what the real
+ * request would. GET requests behave as in {@link WeftClient}.
  */
 export class PlanningClient extends WeftClient {
-  /** The effects of all planned changes, in their order. */
+  /** The steps of all changes planned so far, in order. */
   readonly steps: Plan["Steps"] = [];
 
   protected override async *send(request: ApiRequest): AsyncGenerator<Uint8Array> {

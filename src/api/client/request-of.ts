@@ -4,25 +4,23 @@ import type { ApiRequest } from "./connection.ts";
 
 type Query = Readonly<Record<string, string | number | boolean | Filters | undefined>>;
 
-/** What a caller gives to an operation. */
 interface CallInput {
-  /** The name or id that replaces `{…}` in the route's path. */
+  /** Name or ID to substitute for `{…}` in the route's path. */
   readonly reference?: string;
   readonly query?: Query | undefined;
   readonly body?: unknown;
 }
 
-/** One call of a route. */
 export type Call = readonly [method: ApiRequest["Method"], path: string, input?: CallInput];
 
-/** Returns the request for a call. Throws INVALID_NAME for a reference that cannot be part of a path. */
+/** Builds the HTTP request for a call. Throws INVALID_NAME if the reference is not a valid path segment. */
 export function requestOf(...[method, path, input = {}]: Call): ApiRequest {
   const { reference = "", query = {}, body } = input;
   const Path = path.replace(/\{\w+\}/, () => segment(reference)) + queryText(query);
   return { Method: method, Path, Body: body };
 }
 
-/** Leaves out undefined and false values and empty filters. */
+/** Omits undefined values, false values and empty filters. */
 function queryText(query: Query): string {
   const words: string[] = [];
   for (const [key, value] of Object.entries(query)) {
@@ -33,7 +31,7 @@ function queryText(query: Query): string {
   return words.length === 0 ? "" : `?${words.join("&")}`;
 }
 
-/** Escapes a path segment. Refuses empty and dotted segments, which URL parsers drop even if escaped (WHATWG URL). */
+/** Escapes a path segment. Rejects "", "." and "..", which WHATWG URL parsers drop even if escaped. */
 function segment(reference: string): string {
   if (reference === "" || reference === "." || reference === "..")
     throw new WeftError(

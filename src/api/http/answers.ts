@@ -2,7 +2,6 @@ import type { ServerResponse } from "node:http";
 import { type ErrorCode, type ErrorKind, isWeftError, messageOf } from "../../core/index.ts";
 import type { ErrorBody } from "../schema/index.ts";
 
-/** The HTTP status for each kind of error. */
 const statusOfKind = {
   InvalidParameter: 400,
   NotFound: 404,
@@ -13,7 +12,7 @@ const statusOfKind = {
   Internal: 500,
 } as const satisfies Readonly<Record<ErrorKind, number>>;
 
-/** Errors of the HTTP protocol itself, which have their own statuses (RFC 9110 §15.5, RFC 6585 §5). */
+/** HTTP protocol errors that have dedicated status codes (RFC 9110 §15.5, RFC 6585 §5). */
 const statusOfCode = {
   METHOD_NOT_ALLOWED: 405,
   REQUEST_TIMEOUT: 408,
@@ -36,7 +35,7 @@ const containerCodes: Readonly<Partial<Record<ErrorCode, ErrorCode>>> = {
   SANDBOX_EXISTS: "CONTAINER_EXISTS",
 };
 
-/** Returns the body of the answer for `error`. Any error but a WeftError is a defect and gets the code INTERNAL. */
+/** Builds an error response body. Anything other than a WeftError is a bug, reported as INTERNAL. */
 export function errorBody(error: unknown): ErrorBody {
   if (!isWeftError(error)) return { message: `internal error: ${messageOf(error)}`, code: "INTERNAL" };
   const { message, details } = error;
@@ -58,10 +57,10 @@ function bigintAsText(_key: string, value: unknown): unknown {
   return typeof value === "bigint" ? value.toString() : value;
 }
 
-/** Approximate length of a list's pieces in characters. */
+/** Approximate chunk size for list responses, in characters. */
 const pieceLength = 65_536;
 
-/** Sends `items` as a JSON array, in pieces, no faster than the client reads. Stops when the client disconnects. */
+/** Streams `items` as a JSON array, respecting backpressure. Stops if the client disconnects. */
 export async function sendList(outgoing: ServerResponse, items: readonly unknown[]): Promise<void> {
   outgoing.writeHead(200, { "Content-Type": "application/json" });
   let piece = "[";
@@ -74,15 +73,15 @@ export async function sendList(outgoing: ServerResponse, items: readonly unknown
   outgoing.end(`${piece}]`);
 }
 
-/** A stream that {@link begin} has started. */
+/** A stream whose first item has been requested by {@link begin}. */
 export interface BegunStream<T> {
   /** All items, including the first. */
   readonly items: AsyncIterable<T>;
 }
 
 /**
- * Requests the first item of `source` and waits for it for up to `ms`. Throws the stream's error if it fails in this
- * time, while the answer can still have an error status.
+ * Waits up to `ms` for the first item of `source`, so that an early failure is thrown while the response can
+ * still carry an error status.
  */
 export async function begin<T>(source: AsyncIterable<T>, ms: number): Promise<BegunStream<T>> {
   const iterator = source[Symbol.asyncIterator]();
@@ -99,7 +98,7 @@ export async function begin<T>(source: AsyncIterable<T>, ms: number): Promise<Be
   return { items: continued(iterator, [first]) };
 }
 
-/** Takes the first item out of `begun`, because it may have megabytes, and the stream may last for days. */
+/** Pops the first item from `begun` so it can be freed: it may be megabytes, and streams can last days. */
 async function* continued<T>(
   iterator: AsyncIterator<T, unknown>,
   begun: Promise<IteratorResult<T, unknown>>[],
@@ -116,8 +115,8 @@ async function* continued<T>(
 }
 
 /**
- * Sends items as lines of JSON as they come, and an empty line after `heartbeatMs` without an item. Does not end the
- * answer, because only the caller knows whether the stream is complete.
+ * Streams items as NDJSON, with a blank line as a heartbeat after `heartbeatMs` of inactivity. Leaves the
+ * response open, because only the caller knows whether the stream completed.
  */
 export async function sendLines(
   outgoing: ServerResponse,
@@ -139,7 +138,7 @@ export async function sendLines(
   }
 }
 
-/** Sends bytes as they come. Does not end the answer. */
+/** Streams raw bytes, leaving the response open. */
 export async function sendBytes(
   outgoing: ServerResponse,
   { items }: BegunStream<Uint8Array>,
@@ -150,10 +149,15 @@ export async function sendBytes(
   for await (const chunk of items) if (!(await send(outgoing, chunk))) return;
 }
 
-/** The size of a TLS record, in bytes. A TLS connection keeps a buffer as large as its largest write, and a manager has thousands. */
+/**
+ * Size of one TLS record. Each TLS connection retains a buffer as large as its largest write, and a manager
+ * has thousands of connections.
+ */
 const pieceBytes = 16_384;
 
-/** Like {@link send}, but waits after each piece of a long text. No timer runs between two pieces unless the client is behind. */
+/**
+ * Like {@link send}, but writes long strings in chunks. Timers only run between chunks under backpressure.
+ */
 async function sendInPieces(outgoing: ServerResponse, text: string): Promise<boolean> {
   if (text.length <= pieceBytes) return send(outgoing, text);
   const bytes = Buffer.from(text);
@@ -162,7 +166,7 @@ async function sendInPieces(outgoing: ServerResponse, text: string): Promise<boo
   return true;
 }
 
-/** Resolves when more data can be sent: with true, or with false when the client has disconnected. */
+/** Writes data and waits for it to drain. Returns false if the client has disconnected. */
 function send(outgoing: ServerResponse, data: string | Uint8Array): boolean | Promise<boolean> {
   if (outgoing.destroyed) return false;
   if (outgoing.write(data)) return true;

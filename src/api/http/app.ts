@@ -15,9 +15,8 @@ import type { AnswerShape, AnyRoute, RouteInput } from "./route.ts";
 import { expectBody } from "./tls-handshake.ts";
 import { checkUpgrade, responseToUpgrade, switchProtocols } from "./upgrade.ts";
 
-/** The input of {@link Application.answerRequests}. */
 export interface AnswerParts<Service> {
-  /** Returns the service for the requests of a connection. */
+  /** Returns the service that handles a connection's requests. */
   readonly sessionOf: (connection: Socket) => Service;
   readonly limits: HttpLimits;
   readonly log: HttpLog;
@@ -27,14 +26,14 @@ export interface AnswerParts<Service> {
   readonly guard: ConnectionGuard;
 }
 
-/** The answer to a request in memory. */
+/** Response to an in-memory request. */
 export interface Dispatched {
   readonly Status: number;
-  /** The parsed body; null when there is none. An ErrorBody from status 400 on. */
+  /** The parsed body, or null if empty. An ErrorBody for status 400 and above. */
   readonly Response: unknown;
 }
 
-/** Answers requests by a table of routes. */
+/** Dispatches HTTP requests using a route table. */
 export class Application<Service> {
   readonly #app = new Hono<{ Bindings: Bindings }>();
 
@@ -53,7 +52,7 @@ export class Application<Service> {
     this.#app.onError((error, context) => refuse(context, error, methodsOf));
   }
 
-  /** Answers the requests of `server`. */
+  /** Installs the request handlers on `server`. */
   answerRequests(server: http.Server, parts: AnswerParts<Service>): void {
     const answer = (
       incoming: http.IncomingMessage,
@@ -64,7 +63,7 @@ export class Application<Service> {
         this.#answer({ incoming, outgoing, limits: parts.limits, awaitsContinue }, parts);
     };
     server.on("request", (incoming, outgoing) => answer(incoming, outgoing, false));
-    // Without this handler, Node requests the body before its announced length has been checked.
+    // Without this handler, Node sends `100 Continue` before Content-Length has been checked.
     server.on("checkContinue", (incoming, outgoing) => answer(incoming, outgoing, true));
     server.on("upgrade", (incoming, _socket, head) => {
       const outgoing = responseToUpgrade(incoming, head, parts.limits.lingerMs);
@@ -73,9 +72,9 @@ export class Application<Service> {
   }
 
   /**
-   * Lets `service` answer a request in memory. Checks and statuses are the same as on the socket. POST /v1/plan uses this
-   * method to try a request on a copy of the host. Never throws. Answers with status 400 when the request cannot be
-   * planned.
+   * Runs a request against `service` in memory, with the same validation and status codes as over the socket.
+   * POST /v1/plan uses this for dry runs on a copy of the host. Never throws. Returns status 400 if the route
+   * doesn't support dry runs.
    */
   async dispatch(service: PlannedService, request: PlanRequest): Promise<Dispatched> {
     const { Method, Path, Body } = request;
@@ -120,7 +119,10 @@ export class Application<Service> {
   }
 }
 
-/** What ends each open request, by the signal of its server. A signal goes through all its listeners for each new one. */
+/**
+ * Abort callbacks of in-flight requests, keyed by the server's stop signal. They share one listener because
+ * adding a listener to an AbortSignal is O(n).
+ */
 const openRequests = new WeakMap<AbortSignal, Set<() => void>>();
 
 function openRequestsOf(stop: AbortSignal): Set<() => void> {
@@ -134,7 +136,7 @@ function openRequestsOf(stop: AbortSignal): Set<() => void> {
   return open;
 }
 
-/** Logs one line per request. Leaves out the query and the body, which may contain secrets. */
+/** Logs one line per request, omitting the query and body because they may contain secrets. */
 function logRequest(log: HttpLog, { incoming, outgoing }: Exchange, ms: number): void {
   const { method, url = "" } = incoming;
   const [path] = url.split("?", 1);
@@ -145,32 +147,31 @@ function logRequest(log: HttpLog, { incoming, outgoing }: Exchange, ms: number):
   );
 }
 
-/** The data that the application needs to answer a request. */
+/** Per-request state passed to Hono handlers. */
 interface Bindings {
-  /** The application's own type of service. For a request in memory, a PlannedService. */
+  /** The application's `Service`, or a `PlannedService` for in-memory requests. */
   readonly service: unknown;
   /** Fires when the client disconnects or the server closes. */
   readonly signal: AbortSignal;
   readonly log?: HttpLog;
   readonly observe?: Observe | undefined;
-  /** The request's connection; undefined for a request in memory. */
+  /** Undefined for in-memory requests. */
   readonly exchange?: Exchange;
-  /** The body of a request in memory; undefined when it has none. */
+  /** Body of an in-memory request, if any. */
   readonly body?: unknown;
 }
 
-/** A route without its operation. */
+/** A route without its handler. */
 type RouteFacts = Omit<AnyRoute<never>, "run">;
 
-/** Hono's context of a request. */
 type AppContext = Context<{ Bindings: Bindings }>;
 
 /** Returns the methods that a path supports. */
 type MethodFinder = (path: string) => readonly string[];
 
 /**
- * Returns false for HEAD on an endless stream. Throws INVALID_REQUEST for requests in memory (for POST /v1/plan) that
- * cannot be planned.
+ * Returns false for HEAD on a streaming route. Throws INVALID_REQUEST for a dry run (POST /v1/plan) of a
+ * route that doesn't support it.
  */
 function isSupported(context: AppContext, { method, path, answer, isPlanned }: RouteFacts): boolean {
   if (context.env.exchange === undefined && isPlanned !== true)
@@ -182,7 +183,7 @@ function isSupported(context: AppContext, { method, path, answer, isPlanned }: R
   return !isStream || context.req.method !== "HEAD";
 }
 
-/** Asks the route whether the client may make the request. A client that may not loses its connection after the answer. */
+/** Runs the route's admission check. A rejected client is disconnected after the response. */
 async function admit(route: RouteFacts, { service, exchange }: Bindings): Promise<void> {
   if (exchange === undefined) return;
   const { incoming, outgoing, limits } = exchange;
@@ -190,7 +191,7 @@ async function admit(route: RouteFacts, { service, exchange }: Bindings): Promis
   const most = route.bodyBytes ?? limits.bodyBytes;
   const bodyBytes = hasBody(incoming) ? Math.min(Number(length ?? most), most) : 0;
   try {
-    // The service is that of the application that has the route.
+    // Safe cast: the route and the service belong to the same application.
     await route.admit?.(service as never, {
       token: /^Bearer (\S+)$/.exec(authorization)?.[1] ?? "",
       bodyBytes,
@@ -202,7 +203,10 @@ async function admit(route: RouteFacts, { service, exchange }: Bindings): Promis
   expectBody(incoming.socket, bodyBytes);
 }
 
-/** Parses a request with its route's schemas. Throws INVALID_REQUEST, UNSUPPORTED_MEDIA_TYPE and BODY_TOO_LARGE. */
+/**
+ * Parses a request with its route's schemas. Throws INVALID_REQUEST, UNSUPPORTED_MEDIA_TYPE and
+ * BODY_TOO_LARGE.
+ */
 async function checkedInput(
   { req, env }: AppContext,
   route: RouteFacts,
@@ -232,14 +236,15 @@ function invalid(problem: string): WeftError {
   return new WeftError("INVALID_REQUEST", `invalid request: ${problem}`);
 }
 
-/** Runs a route's operation and measures it. The duration of a list or a stream would tell nothing. */
+/** Runs a route's handler and records its latency, except for lists and streams, where it is meaningless. */
 async function run<Service>(
   route: AnyRoute<Service>,
   input: RouteInput<unknown, unknown>,
   { service: given, observe }: Bindings,
 ): Promise<unknown> {
   const { operation, answer, notMeasured } = route;
-  // The service is that of the application that has the route. A PlannedService reaches only planned routes.
+  // Safe cast: the route and service belong to the same application, and a `PlannedService` only reaches
+  // dry-run routes.
   const service = given as Service;
   const isMeasured = (answer.kind === "json" || answer.kind === "nothing") && notMeasured !== true;
   if (!isMeasured || observe === undefined) return route.run(service, input);
@@ -256,8 +261,8 @@ async function run<Service>(
 }
 
 /**
- * Answers with the result of a route's `run`. Throws the error of a stream that fails before its first item. A later
- * error closes the connection without the end of the body, so that the client does not take the answer for complete.
+ * Sends the handler's result. Throws if a stream fails before its first item. A later failure closes the
+ * connection without terminating the body, so the client can tell that the response is truncated.
  */
 async function sendAnswer(context: AppContext, answer: AnswerShape, result: unknown): Promise<Response> {
   const { exchange } = context.env;
@@ -272,7 +277,7 @@ async function sendAnswer(context: AppContext, answer: AnswerShape, result: unkn
   if (exchange === undefined)
     throw new WeftError("INTERNAL", "a stream cannot be the answer to a request in memory");
   const { outgoing, limits } = exchange;
-  // The route's type guarantees these casts, but the table of routes does not keep that type.
+  // Each route's type guarantees these casts, but the route table erases it.
   switch (answer.kind) {
     case "upgrade":
       switchProtocols(exchange, result as Upgrade, context.env.signal);
@@ -290,7 +295,7 @@ async function sendAnswer(context: AppContext, answer: AnswerShape, result: unkn
   }
 }
 
-/** Ends the answer of a stream. If the stream stopped because the daemon closes, cuts the connection instead. */
+/** Ends a streamed response, or drops the connection if daemon shutdown interrupted the stream. */
 async function ended({ env }: AppContext, exchange: Exchange, sending: Promise<void>): Promise<void> {
   await sending;
   if (env.signal.aborted) exchange.incoming.socket.destroySoon();
@@ -304,13 +309,13 @@ async function written(context: AppContext, sending: Promise<void>): Promise<Res
   } catch (error) {
     const { method, path } = context.req;
     if (!signal.aborted) log?.error({ err: error, method, path }, "answer cut off");
-    await nextTurn(); // Node 26 holds the last writes back until the end of this turn
-    exchange?.incoming.socket.destroySoon(); // sends the written data, but not the end of the body
+    await nextTurn(); // Node 26 buffers the last writes until the end of this tick
+    exchange?.incoming.socket.destroySoon(); // flushes written data without terminating the body
   }
   return RESPONSE_ALREADY_SENT;
 }
 
-/** Answers with `error`. Logs errors that are not the client's fault. */
+/** Sends an error response and logs server-side (5xx) errors. */
 function refuse(context: AppContext, error: unknown, methodsOf: MethodFinder): Response {
   const { exchange, signal, log } = context.env;
   const status = statusOf(error);
@@ -318,7 +323,7 @@ function refuse(context: AppContext, error: unknown, methodsOf: MethodFinder): R
   if (status === 405) headers.Allow = methodsOf(context.req.path).join(", ");
   if (exchange !== undefined && leaveUnread(exchange.incoming, exchange.limits.lingerMs))
     headers.Connection = "close";
-  // Nobody has admitted a client that asks for no route. Over TLS it may be a stranger.
+  // A request that matches no route skips admission, so a TLS client may be unauthenticated.
   const isRouteless = isWeftError(error, "ROUTE_NOT_FOUND") || isWeftError(error, "METHOD_NOT_ALLOWED");
   if (isRouteless && exchange !== undefined && "encrypted" in exchange.incoming.socket)
     headers.Connection = "close";
@@ -350,7 +355,7 @@ function methodFinder(routes: readonly RouteFacts[]): MethodFinder {
   return (path) => matchers.filter(({ matches }) => matches.test(path)).map(({ method }) => method);
 }
 
-/** Answers a request that did not reach the application: its path or Host header makes no URL, or weft has a defect. */
+/** Responds to a request that failed before routing, due to an invalid path or Host header, or a bug. */
 function refuseRaw(cause: unknown, { incoming, limits }: Exchange): Response {
   const error = cause instanceof RequestError ? invalid(cause.message) : cause;
   leaveUnread(incoming, limits.lingerMs);

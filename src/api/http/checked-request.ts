@@ -4,7 +4,7 @@ import { z } from "zod";
 import { isWeftError, KeyedLock, parseForeignJson, WeftError } from "../../core/index.ts";
 import type { HttpLimits } from "./http-options.ts";
 
-/** A request that arrived on a connection. */
+/** An HTTP request and its response. */
 export interface Exchange {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
@@ -15,15 +15,15 @@ export interface Exchange {
 
 const jsonType = /^application\/json *(?:; *charset="?utf-8"? *)?$/i;
 
-/** Whether a request announces a body (RFC 9112 §6.3). */
+/** Whether the request headers indicate a body (RFC 9112 §6.3). */
 export function hasBody(incoming: IncomingMessage): boolean {
   const length = incoming.headers["content-length"];
   return incoming.headers["transfer-encoding"] !== undefined || (length !== undefined && length !== "0");
 }
 
 /**
- * Reads the whole body of a request and parses it as JSON. Throws UNSUPPORTED_MEDIA_TYPE, BODY_TOO_LARGE and
- * INVALID_REQUEST, and ABORTED when the connection closes before the end of the body.
+ * Reads the request body and parses it as JSON. Throws UNSUPPORTED_MEDIA_TYPE, BODY_TOO_LARGE,
+ * INVALID_REQUEST, or ABORTED if the connection closes mid-body.
  */
 export async function readJson(
   { incoming, outgoing, limits, awaitsContinue }: Exchange,
@@ -42,13 +42,13 @@ export async function readJson(
   return parseBody(bytes);
 }
 
-/** A body of this size takes a millisecond at most to parse and check. */
+/** Bodies up to this size parse and validate within a millisecond. */
 const smallBodyBytes = 4096;
 const parsingTurns = new KeyedLock();
 
 /**
- * Resolves for one caller in each round of the event loop, and the clients' addresses take turns. A client can hold back the last
- * bytes of many bodies and send them at once. Parsing them without a break would take seconds.
+ * Allows one parse per event-loop iteration, round-robin across client addresses. Otherwise a client could
+ * withhold the last bytes of many bodies, release them together, and block the event loop for seconds.
  */
 function turnToParse(address: string): Promise<void> {
   return parsingTurns.run(`from ${address}`, () => parsingTurns.run("all", () => setImmediate()));
@@ -79,11 +79,11 @@ function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
       reject(new WeftError("ABORTED", "the client disconnected before the end of its request"));
     };
     incoming.on("data", take).on("end", end).on("close", lost).on("error", lost);
-    if (incoming.destroyed) lost(); // the client left while it waited for its admission
+    if (incoming.destroyed) lost(); // the client disconnected during admission
   });
 }
 
-/** Refuses also invalid UTF-8, and the key `__proto__`, because assigning it would replace an object's prototype. */
+/** Also rejects invalid UTF-8, and `__proto__` keys to prevent prototype pollution. */
 function parseBody(bytes: Uint8Array): unknown {
   if (bytes.length === 0)
     throw new WeftError("INVALID_REQUEST", "invalid request: body: missing; expected a JSON object");
@@ -107,21 +107,21 @@ function tooLarge(limit: number): WeftError {
   return new WeftError("BODY_TOO_LARGE", `the request's body is too large: the limit is ${limit} bytes`);
 }
 
-/** The most errors that one message lists. */
+/** Maximum number of validation errors per message. */
 const maxErrors = 5;
-/** The most characters of a value that a message shows. */
+/** Values longer than this are truncated in error messages. */
 const maxValueLength = 60;
 
 /**
- * Parses `value` with `schema` and fills in defaults. `where` is the value's origin in messages: "body" or "query".
- * Throws INVALID_REQUEST. Message and details name each invalid field, its value, and what was expected.
+ * Validates `value` against `schema` and applies defaults. `where` ("body" or "query") labels it in messages.
+ * Throws INVALID_REQUEST, listing each invalid field with its actual and expected value.
  */
 export function check<S extends z.ZodType>(schema: S, value: unknown, where: string): z.output<S> {
   try {
     return parse(schema, value, where);
   } catch (cause) {
     if (isWeftError(cause)) throw cause;
-    // A schema throws too, for example if it compares the `length` of an object.
+    // Even safeParse() can throw, for example when a schema compares an object's `length`.
     throw new WeftError("INVALID_REQUEST", `invalid request: ${where}: a field has the wrong type`, {
       cause,
     });
@@ -143,7 +143,7 @@ function parse<S extends z.ZodType>(schema: S, value: unknown, where: string): z
 }
 
 interface FieldError {
-  /** `Networks[0].IPv4Address`; the origin, such as "body", when the error concerns the whole value. */
+  /** A path like `Networks[0].IPv4Address`, or "body" or "query" for a top-level error. */
   readonly field: string;
   readonly problem: string;
 }
@@ -198,7 +198,7 @@ function typeName(type: string): string {
   return typeNames[type] ?? type;
 }
 
-/** Formats a value for a message and shortens it. */
+/** Formats and truncates a value for an error message. */
 function formatValue(value: unknown): string {
   if (Array.isArray(value)) return "a list";
   if (typeof value === "object" && value !== null) return "an object";

@@ -5,17 +5,17 @@ import { errorBody, statusOf } from "./answers.ts";
 import { hasBody } from "./checked-request.ts";
 import type { HttpLimits, HttpLog } from "./http-options.ts";
 
-/** The most refused connections that get an answer at a time. Others are dropped, because each needs a descriptor. */
+/** How many over-limit connections get an error response at a time. The rest are dropped to save fds. */
 const refusedAtATime = 64;
 
-/** Counts a server's connections. Refuses connections beyond the limit, and those that send no valid HTTP request. */
+/** Enforces a server's connection limit and rejects connections that send invalid HTTP. */
 export class ConnectionGuard {
   readonly #limits: HttpLimits;
   readonly #log: HttpLog;
   readonly #refused = new WeakSet<Socket>();
   readonly #answers = new WeakMap<Socket, ServerResponse>();
   readonly #open = new Set<Socket>();
-  /** Strangers reach a server with TLS. */
+  /** A TLS server is exposed to unauthenticated clients. */
   readonly #hasTls: boolean;
 
   constructor(server: Server, limits: HttpLimits, log: HttpLog) {
@@ -23,31 +23,33 @@ export class ConnectionGuard {
     this.#log = log;
     server.maxConnections = limits.connections + refusedAtATime;
     this.#hasTls = "setSecureContext" in server;
-    // Requests over TLS arrive on another socket than that of the TCP connection.
+    // TLS requests arrive on the TLSSocket, not on the underlying TCP socket.
     server.on(this.#hasTls ? "secureConnection" : "connection", (socket: Socket) => this.#take(socket));
-    // Node answers an unknown Expect header itself, any number of times. No node sends one.
+    // Node.js would respond to unknown Expect headers without limit. Cluster nodes never send them.
     if (this.#hasTls) server.on("checkExpectation", ({ socket }) => this.#drop(socket));
     // An http server always passes a Socket.
     server.on("clientError", (error: NodeJS.ErrnoException, socket) => this.#fault(error, socket as Socket));
   }
 
-  /** Number of open connections, including those that are being refused. */
+  /** Number of open connections, including those being rejected. */
   get open(): number {
     return this.#open.size;
   }
 
-  /** Records the answer that a connection waits for. Returns false when the connection was refused instead. */
+  /** Tracks the connection's pending response. Returns false if the connection was rejected. */
   admit(socket: Socket, answer: ServerResponse): boolean {
-    // One packet holds thousands of requests, and Node begins them all at once. A node waits for each answer.
+    // Reject pipelining, which cluster nodes never use: one packet could start thousands of concurrent
+    // requests.
     if (this.#hasTls && this.#answers.get(socket)?.writableEnded === false) this.#drop(socket);
-    // A body in chunks of one byte costs far more than its size says. A node always names the length.
+    // Reject chunked bodies, since one-byte chunks are disproportionately expensive. Cluster nodes always
+    // send Content-Length.
     if (this.#hasTls && "transfer-encoding" in answer.req.headers) this.#drop(socket);
     if (this.#refused.has(socket)) return false;
     this.#answers.set(socket, answer);
     return true;
   }
 
-  /** Closes the connections that wait for no answer. Node's own method skips connections without a first request. */
+  /** Closes idle connections. Node's built-in method skips those that have never sent a request. */
   endIdle(): void {
     for (const socket of this.#open)
       if (this.#answers.get(socket)?.writableFinished !== false) socket.destroySoon();
@@ -87,7 +89,7 @@ export class ConnectionGuard {
   }
 }
 
-/** Converts Node's errors for invalid requests (`clientError`) to errors for the client. */
+/** Maps a Node `clientError` to an API error. */
 function refusalOf(error: NodeJS.ErrnoException, limits: HttpLimits): WeftError {
   if (error.code === "ERR_HTTP_REQUEST_TIMEOUT")
     return new WeftError(
@@ -102,10 +104,7 @@ function refusalOf(error: NodeJS.ErrnoException, limits: HttpLimits): WeftError 
   return new WeftError("INVALID_REQUEST", `invalid request: not HTTP/1.1: ${error.message}`);
 }
 
-/**
- * Answers with `error` on a connection without a valid request, and closes the connection. Does not read what the
- * client still sends.
- */
+/** Writes a raw HTTP error response and closes the connection without reading any more input. */
 function refuseConnection(socket: Socket, error: WeftError, lingerMs: number): void {
   if (!socket.writable) return void socket.destroy();
   const status = statusOf(error);
@@ -118,17 +117,16 @@ function refuseConnection(socket: Socket, error: WeftError, lingerMs: number): v
 }
 
 /**
- * Lets the connection of a request with an unread body close so that the client can read the answer. If both halves
- * closed at once, the unread bytes would reset the connection, and the answer could get lost. So the sending half
- * closes first, and nothing more is read. Returns whether there is an unread body. The answer must then contain
- * `Connection: close`.
+ * Sets up a lingering close for a request whose body is unread. A full close with unread data would reset the
+ * connection and could lose the response, so this stops reading and closes the write side first. Returns true
+ * if there is an unread body, in which case the response must include `Connection: close`.
  */
 export function leaveUnread(incoming: IncomingMessage, lingerMs: number): boolean {
   if (incoming.complete || !hasBody(incoming)) return false;
   incoming.read(0); // marks the body as being read; otherwise Node reads and discards it
   incoming.pause();
   const { socket } = incoming;
-  // Node calls this after it has written the answer. Its own version closes both halves.
+  // Node calls this after writing the response. The default implementation closes both directions.
   socket.destroySoon = () => {
     closeSoon(socket, lingerMs);
     socket.end();

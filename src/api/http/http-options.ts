@@ -1,14 +1,15 @@
-/** Options of the HTTP server. */
 export interface HttpOptions {
-  /** Path of the Unix socket, or the descriptor of a socket that already listens, as systemd passes it. */
+  /** A Unix socket path, or the fd of a listening socket from systemd socket activation. */
   readonly listen: { readonly socketPath: string } | { readonly fd: number };
   /** Permission bits of the socket file; 0660 by default. */
   readonly mode?: number;
-  /** Group that owns the socket file; `weft` by default. If the host has no such group, root owns the file. */
+  /**
+   * Group that owns the socket file; `weft` by default. If the host has no such group, root owns the file.
+   */
   readonly group?: string;
-  /** File in which groups are looked up; /etc/group by default. */
+  /** Group database; /etc/group by default. */
   readonly groupFile?: string;
-  /** TCP port at 127.0.0.1 that serves only metrics; 0 for any free port. No port is opened when not given. */
+  /** Metrics-only TCP port on 127.0.0.1; 0 picks a free port. Disabled by default. */
   readonly metricsPort?: number | undefined;
   readonly log: HttpLog;
   readonly observe?: Observe;
@@ -21,32 +22,31 @@ export interface HttpLog {
   error(fields: Readonly<Record<string, unknown>>, message: string): void;
 }
 
-/** Called after an operation with its outcome, `ok` or an error code, and its duration. */
+/** Called after each operation with its outcome (`ok` or an error code) and duration. */
 export type Observe = (operation: string, outcome: string, seconds: number) => void;
 
-/** Limits for the clients of the server. Times are in ms. */
+/** Client limits and timeouts. */
 export interface HttpLimits {
-  /** Time for the head of a request, from its first byte or from the start of the connection. */
+  /** Timeout for the request headers, measured from the first byte or from connecting. */
   readonly headersMs: number;
-  /** Further time for the body of the request. */
+  /** Additional time allowed for the request body. */
   readonly bodyMs: number;
-  /** How long a connection stays open for a further request. */
+  /** Keep-alive timeout between requests. */
   readonly idleMs: number;
-  /** Interval between two checks of these times. */
+  /** How often the timeouts are checked. */
   readonly checkMs: number;
-  /** The largest request body, in bytes. */
+  /** Maximum request body size. */
   readonly bodyBytes: number;
-  /** The most connections at a time. Further ones are refused. */
+  /** Maximum number of concurrent connections. */
   readonly connections: number;
-  /** A stream of events sends an empty line after this time without an event. */
+  /** An idle event stream sends a blank line at this interval. */
   readonly heartbeatMs: number;
-  /** The longest wait for a stream's first item or error before the head of the answer is sent. */
+  /** How long to delay the response headers while waiting for a stream's first item or error. */
   readonly firstItemMs: number;
-  /** How long a connection with unread data stays half open, so that the client can read the answer. */
+  /** How long a connection with unread data stays half-open so that the client can read the response. */
   readonly lingerMs: number;
 }
 
-/** The default limits of the daemon. */
 export const defaultLimits: HttpLimits = {
   headersMs: 10_000,
   bodyMs: 30_000,

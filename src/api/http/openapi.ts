@@ -6,10 +6,7 @@ import { SchemaCollection } from "./schema-collection.ts";
 
 type Json = Readonly<Record<string, unknown>>;
 
-/**
- * Returns the OpenAPI 3.1.1 description of `routes` (https://spec.openapis.org/oas/v3.1.1), based on the schemas that
- * check the requests.
- */
+/** Generates an OpenAPI document (https://spec.openapis.org/oas/v3.1.1) from the route schemas. */
 export function openApiDocument(routes: readonly AnyRoute[]): Record<string, unknown> {
   const schemas = new SchemaCollection();
   const paths: Record<string, Record<string, unknown>> = {};

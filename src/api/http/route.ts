@@ -2,23 +2,22 @@ import { z } from "zod";
 import type { HostService, PlannedService, Upgrade } from "../host-service.ts";
 import { Filters } from "../schema/index.ts";
 
-/** The form of a route's answer when the request succeeds. */
+/** The format of a route's success response. */
 export type AnswerShape =
-  /** One JSON document. */
+  /** A single JSON document. */
   | { readonly kind: "json"; readonly status: 200 | 201; readonly schema: z.ZodType }
-  /** A JSON array, sent in pieces. */
+  /** A JSON array, streamed in chunks. */
   | { readonly kind: "list"; readonly item: z.ZodType }
   /** Status 204. */
   | { readonly kind: "nothing" }
   | { readonly kind: "text"; readonly contentType: string }
-  /** A stream with one JSON document per line. Empty lines only show that the daemon is alive. */
+  /** An NDJSON stream. Blank lines are heartbeats. */
   | { readonly kind: "lines"; readonly item: z.ZodType }
-  /** A stream of bytes. */
   | { readonly kind: "bytes"; readonly contentType: string }
-  /** Status 101. The connection then carries bytes in both directions (RFC 9110 §7.8). */
+  /** Status 101, followed by a bidirectional byte stream (RFC 9110 §7.8). */
   | { readonly kind: "upgrade" };
 
-/** The type that a route's `run` returns for an answer of this form. */
+/** The handler's return type for a given response format. */
 type AnswerOf<A extends AnswerShape> = A extends {
   readonly kind: "json";
   readonly schema: infer S extends z.ZodType;
@@ -36,25 +35,25 @@ type AnswerOf<A extends AnswerShape> = A extends {
             ? Upgrade
             : AsyncIterable<Uint8Array>;
 
-/** A request that has passed its route's schemas. */
+/** A request that has been validated against its route's schemas. */
 export interface RouteInput<Query, Body> {
-  /** The name or id in the path; empty when the path has none. */
+  /** The name or ID from the path, or empty if the path has no parameter. */
   readonly reference: string;
   readonly query: Query;
   readonly body: Body;
-  /** Fires when the client disconnects or the server closes. Operations that change something ignore it and finish. */
+  /** Fires on client disconnect or server shutdown. Mutating operations ignore it and run to the end. */
   readonly signal: AbortSignal;
 }
 
-/** What is known of a request before its body is read. */
+/** Request metadata available before the body is read. */
 export interface RequestHead {
-  /** The token of the header `Authorization: Bearer TOKEN`. Empty if there is none. */
+  /** Bearer token from the `Authorization` header, or empty. */
   readonly token: string;
-  /** The most bytes that the body can have. */
+  /** Upper bound on the body size. */
   readonly bodyBytes: number;
 }
 
-/** One operation of an HTTP interface: request, checks and answer. OpenAPI and the client are made from it. */
+/** Defines one HTTP endpoint. The OpenAPI document and the client are generated from these. */
 export interface Route<
   Service,
   Query extends z.ZodObject = z.ZodObject,
@@ -62,20 +61,20 @@ export interface Route<
   Answer extends AnswerShape = AnswerShape,
 > {
   readonly method: "GET" | "POST" | "DELETE";
-  /** The path in OpenAPI's notation, with at most one `{name}`. */
+  /** OpenAPI path template with at most one `{name}` parameter. */
   readonly path: string;
-  /** The operationId in OpenAPI, and the name of the client's method. */
+  /** The OpenAPI operationId and the name of the generated client method. */
   readonly operation: string;
-  /** One line of documentation, for OpenAPI and for the client's method. */
+  /** One-line description for OpenAPI and the generated client method. */
   readonly summary: string;
   readonly query?: Query;
   readonly body?: Body;
-  /** The size of the largest body, if it is not the server's usual limit. */
+  /** Overrides the server's maximum body size. */
   readonly bodyBytes?: number;
-  /** Throws unless the client may make the request. It runs before the query and the body are read. */
+  /** Admission check that throws to reject the request. Runs before the query and body are read. */
   admit?(service: Service, head: RequestHead): Promise<void> | void;
   readonly answer: Answer;
-  /** The metrics leave out this operation, because it answers at once or waits for an event. */
+  /** Excludes the route from latency metrics, because it is trivial or blocks on an event. */
   readonly notMeasured?: true;
   run(
     service: Service,
@@ -83,36 +82,36 @@ export interface Route<
   ): AnswerOf<Answer> | Promise<AnswerOf<Answer>>;
 }
 
-/** A route without the types of its own schemas, which {@link routeFor} has checked. */
+/** A route with its schema types erased after {@link routeFor} has checked them. */
 export type AnyRoute<Service = HostService> = Omit<Route<Service>, "run"> & {
-  /** Only {@link plannedRoute} sets it. */
+  /** Set only by {@link plannedRoute}. */
   readonly isPlanned?: true;
   run(service: Service, input: RouteInput<unknown, unknown>): unknown;
 };
 
-/**
- * Returns a function that checks the types of a route's `run` against the route's schemas, and returns the route without
- * these types.
- */
+/** Returns a helper that type-checks a route's handler against its schemas, then erases the types. */
 function routeFor<Service>() {
   return <Query extends z.ZodObject, Body extends z.ZodType, Answer extends AnswerShape>(
     definition: Route<Service, Query, Body, Answer>,
-  ): AnyRoute<Service> => definition as unknown as AnyRoute<Service>; // `run` only gets input that has passed these schemas
+  ): AnyRoute<Service> => definition as unknown as AnyRoute<Service>; // `run` only receives validated input
 }
 
-/** A route of the daemon's interface on its Unix socket. POST /v1/plan refuses it. */
+/** Defines a daemon API route that does not support dry runs (POST /v1/plan). */
 export const route = routeFor<HostService>();
 
-/** A route that POST /v1/plan can also try on a copy of the host. So it may use only the parts that the copy has. */
+/** Defines a route that supports dry runs (POST /v1/plan), so it may only use `PlannedService`. */
 export function plannedRoute<Query extends z.ZodObject, Body extends z.ZodType, Answer extends AnswerShape>(
   definition: Route<PlannedService, Query, Body, Answer>,
 ): AnyRoute {
   return { ...routeFor<PlannedService>()(definition), isPlanned: true };
 }
 
-// Query parameters arrive as strings. `meta` gives OpenAPI their real type, which overrides the type of the schema.
+// Query parameters arrive as strings. `meta` overrides that with their logical type for OpenAPI.
 
-/** A boolean parameter. True for `?all`, `?all=1` and `?all=true`; false for `0`, `false` and a missing parameter. */
+/**
+ * A boolean parameter. True for `?all`, `?all=1` and `?all=true`; false for `0`, `false` and a missing
+ * parameter.
+ */
 export function flag(description: string) {
   return z
     .string()
@@ -134,7 +133,7 @@ const switches = new Map([
   ["false", false],
 ]);
 
-/** A whole number without sign or spaces. */
+/** A non-negative integer, digits only. */
 const wholeNumber = z
   .string()
   .regex(/^\d{1,9}$/, "expected a whole number of at most 9 digits")
@@ -148,7 +147,7 @@ export const Seconds = wholeNumber.optional().meta({
   description: "Seconds until SIGKILL. Default: the sandbox's StopTimeout.",
 });
 
-/** A number of lines; undefined for all lines. */
+/** A line count, or undefined for all lines. */
 export const Tail = z
   .union([z.literal("all").transform(() => undefined), wholeNumber], {
     error: "expected a whole number of at most 9 digits, or all",
@@ -156,13 +155,13 @@ export const Tail = z
   .optional()
   .meta({ description: "The number of lines from the end, or `all`. Default: all." });
 
-/** A time in a command's output. */
+/** The `since` or `until` bound of a log query. */
 export const LogTime = z
   .string()
   .optional()
   .meta({ description: "RFC 3339, seconds since 1970, or a duration before now, such as 10m." });
 
-/** Filters as JSON text, as in Docker's API: `?filters={"driver":["bridge"]}`. */
+/** JSON-encoded filters, as in the Docker API: `?filters={"driver":["bridge"]}`. */
 export const FiltersText = z
   .string()
   .default("{}")
@@ -181,6 +180,6 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    return undefined; // the schema then refuses the text, and shows the right form
+    return undefined; // fails validation, which shows the expected format
   }
 }

@@ -5,10 +5,10 @@ type Json = Readonly<Record<string, unknown>>;
 type Direction = "request" | "answer";
 
 /**
- * Collects the JSON Schemas of an OpenAPI document. Schemas with an id become components that the document refers to.
+ * Collects the JSON Schemas for an OpenAPI document. Schemas with an ID become shared components.
  *
- * A schema has two forms. In answers, defaults are filled in and later versions may add fields. If a schema is used in
- * both directions, the component for answers is named `…Output`.
+ * A schema's response form differs from its request form: defaults are filled in, and future versions may add
+ * fields. If both forms are used, the response component is named `…Output`.
  */
 export class SchemaCollection {
   readonly #found: Readonly<Record<Direction, Map<string, Json>>> = { request: new Map(), answer: new Map() };
@@ -17,17 +17,17 @@ export class SchemaCollection {
     this.request(Filters);
   }
 
-  /** Returns the JSON Schema of `schema` for requests. */
+  /** Converts `schema` to JSON Schema in its request form. */
   request(schema: z.ZodType): Json {
     return this.#add(schema, "request");
   }
 
-  /** Returns the JSON Schema of `schema` for answers. */
+  /** Converts `schema` to JSON Schema in its response form. */
   answer(schema: z.ZodType): Json {
     return this.#add(schema, "answer");
   }
 
-  /** Returns `document` with the collected components. Its references then have the components' final names. */
+  /** Adds the collected components to `document` and rewrites each `$ref` to its final name. */
   resolve(document: Json & { readonly components: Json }): Record<string, unknown> {
     const { request, answer } = this.#found;
     const schemas: Record<string, unknown> = {};
@@ -35,7 +35,7 @@ export class SchemaCollection {
     for (const [id, schema] of answer) schemas[this.#name(id, "answer")] = schema;
     const sorted = Object.fromEntries(Object.entries(schemas).sort(([a], [b]) => (a < b ? -1 : 1)));
     const whole = { ...document, components: { schemas: sorted, ...document.components } };
-    return this.#renamed(whole) as Record<string, unknown>; // an object stays an object
+    return this.#renamed(whole) as Record<string, unknown>; // preserves the shape
   }
 
   #add(schema: z.ZodType, direction: Direction): Json {
@@ -45,7 +45,7 @@ export class SchemaCollection {
       $defs,
       ...text
     } = z.toJSONSchema(schema, { io, override: (context) => tidy(context, io) });
-    // An object stays an object.
+    // The cast is safe because `marked` preserves the value's shape.
     for (const [id, definition] of Object.entries($defs ?? {}))
       this.#found[direction].set(id, marked(definition, direction) as Json);
     return marked(text, direction) as Json;
@@ -64,7 +64,7 @@ export class SchemaCollection {
   }
 }
 
-/** Marks references with their direction. The names of the components are only known when all schemas are collected. */
+/** Tags each `$ref` with its direction, since names aren't final until all schemas are collected. */
 function marked(value: unknown, direction: Direction): unknown {
   return mapReferences(value, (reference) => reference.replace("#/$defs/", `${direction}:`));
 }
@@ -80,14 +80,11 @@ function mapReferences(value: unknown, change: (reference: string) => string): u
   );
 }
 
-/**
- * Removes what readers do not need: the bounds of safe integers, and the type of keys. In answers also removes the ban
- * on further fields.
- */
+/** Strips noise: safe-integer bounds, key types and, in responses, `additionalProperties: false`. */
 function tidy({ jsonSchema }: { jsonSchema: z.core.JSONSchema.BaseSchema }, io: "input" | "output"): void {
   if (jsonSchema.maximum === Number.MAX_SAFE_INTEGER) delete jsonSchema.maximum;
   if (jsonSchema.minimum === Number.MIN_SAFE_INTEGER) delete jsonSchema.minimum;
-  if (jsonSchema.type === "integer") delete jsonSchema.pattern; // the pattern of a number's text in a query
+  if (jsonSchema.type === "integer") delete jsonSchema.pattern; // left over from query string parsing
   if (jsonSchema.propertyNames !== undefined) delete jsonSchema.propertyNames;
   if (io === "output" && jsonSchema.additionalProperties === false) delete jsonSchema.additionalProperties;
 }

@@ -16,29 +16,29 @@ import { answerHandshake, type HandshakeLimits } from "./tls-handshake.ts";
 
 /** A running HTTP server. */
 export interface HttpServer {
-  /** The TCP port that serves metrics; undefined when there is none. */
+  /** The metrics TCP port, or undefined if disabled. */
   readonly metricsPort: number | undefined;
   /** Number of open connections. */
   readonly connections: number;
   /**
-   * Stops accepting requests, removes the socket file and cuts streams. Resolves when all running requests are
-   * answered.
+   * Stops accepting requests, removes the socket file and aborts streams. Resolves once in-flight requests
+   * have completed.
    *
-   * After `graceMs`, calls `giveUp`, which should make the remaining requests fail. Their answers get one more second.
-   * Then all connections are closed.
+   * After `graceMs`, calls `giveUp` to fail the remaining requests, allows one more second for their
+   * responses, and then closes all connections.
    */
   close(graceMs?: number, giveUp?: () => void): Promise<void>;
 }
 
-/** Time for the answers to requests that were given up, in ms. */
+/** Time allowed for sending error responses after the shutdown grace period. */
 const lastAnswersMs = 1000;
 
-/** Length of the queue of new connections. The kernel limits it to net.core.somaxconn (4096). */
+/** Listen backlog. The kernel caps it at net.core.somaxconn (4096). */
 const backlog = 4096;
 
 /**
- * Serves `service` over HTTP/1.1. Replaces the socket of a dead daemon. Throws SOCKET_IN_USE when another daemon
- * listens, INVALID_SOCKET_PATH, and the kernel's errors.
+ * Serves `service` over HTTP/1.1, replacing a stale socket file. Throws SOCKET_IN_USE if another daemon is
+ * listening, INVALID_SOCKET_PATH, or a system error.
  */
 export async function serveHttp(service: HostService, options: HttpOptions): Promise<HttpServer> {
   const { listen, log, observe, metricsPort } = options;
@@ -46,7 +46,7 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
   const limits = { ...defaultLimits, ...options.limits };
   if ("socketPath" in listen) await claimSocketPath(listen.socketPath);
   const stop = new AbortController();
-  setMaxListeners(0, stop.signal); // one listener for each running request
+  setMaxListeners(0, stop.signal); // one listener per in-flight request
   const main = newServer(limits, log);
   hostApplication.answerRequests(main.server, {
     sessionOf: () => service,
@@ -82,36 +82,34 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
   };
 }
 
-/** The input of {@link serveTls}. */
 export interface TlsServerOptions<Service> {
   readonly application: Application<Service>;
-  /** Returns the service for the requests of a connection, which is a TLSSocket. */
+  /** Returns the service that handles a connection's requests. `connection` is a TLSSocket. */
   readonly sessionOf: (connection: Socket) => Service;
-  /** Makes the server listen on a TCP port. */
+  /** Binds the server to a TCP port. */
   readonly listen: (server: Server) => void;
-  /** The server asks each client for a certificate, and leaves its check to the service. */
+  /** The server requests a client certificate but leaves verification to the service. */
   readonly tls: TlsOptions;
   readonly handshake: HandshakeLimits;
-  /** Whether a new TCP connection gets a handshake. */
+  /** Filters new TCP connections before the TLS handshake. */
   readonly accepts: (connection: Socket) => boolean;
   readonly log: HttpLog;
   readonly limits?: Partial<HttpLimits>;
 }
 
-/** A running HTTP server with TLS. */
+/** A running HTTPS server. */
 export interface TlsServer extends Pick<HttpServer, "close"> {
-  /** The TCP port. */
   readonly port: number;
-  /** Replaces the server's certificate. Open connections stay. */
+  /** Replaces the server certificate without affecting open connections. */
   setTls(tls: TlsOptions): void;
 }
 
-/** Answers the requests to a TCP port over TLS. Throws the errors of `listen`. */
+/** Serves an application over HTTPS. Propagates errors from `listen`. */
 export async function serveTls<Service>(options: TlsServerOptions<Service>): Promise<TlsServer> {
   const { application, sessionOf, listen, tls, log } = options;
   const limits = { ...defaultLimits, ...options.limits };
   const stop = new AbortController();
-  setMaxListeners(0, stop.signal); // one listener for each running request
+  setMaxListeners(0, stop.signal); // one listener per in-flight request
   const listener = newServer(limits, log, tls);
   const { server, guard } = listener;
   const { createSecureContext } = process.getBuiltinModule("node:tls");
@@ -129,7 +127,7 @@ export async function serveTls<Service>(options: TlsServerOptions<Service>): Pro
     socket.once("close", end).once("secure", () => {
       end();
       server.emit("secureConnection", socket);
-      socket.on("data", () => {}); // without a listener, Node's parser reads whole records past the socket
+      socket.on("data", () => {}); // without a listener, Node's HTTP parser bypasses the socket stream
     });
   });
   application.answerRequests(server, {
@@ -187,7 +185,7 @@ async function listenForMetrics(
   return listener;
 }
 
-/** Answers only GET /metrics on `server`, because users without root rights can reach a TCP port. */
+/** Serves only GET /metrics, because unprivileged users can reach a TCP port. */
 function answerMetrics(server: http.Server, service: HostService, log: HttpLog): void {
   server.on("request", (incoming, outgoing) => {
     sendMetrics(incoming, outgoing, service).catch((error: unknown) => {
@@ -233,7 +231,7 @@ async function closeAll(
     for (const { server } of listeners) server.closeAllConnections();
   };
   const cut = late().catch((error: unknown) => {
-    if (!allAnswered.signal.aborted) throw error; // the abort only ends the waits
+    if (!allAnswered.signal.aborted) throw error; // abort just cancels the timers
   });
   await Promise.all(closed);
   allAnswered.abort();

@@ -3,24 +3,23 @@ import net from "node:net";
 import path from "node:path";
 import { WeftError } from "../../core/index.ts";
 
-/** The longest path of a Unix socket in bytes. sun_path has 108 bytes, including the final NUL (unix(7)). */
+/** sun_path is 108 bytes, including the trailing NUL (unix(7)). */
 const longestPath = 107;
-/** Suffix of the socket's name until the socket has its owner and mode. */
+/** Temporary file name suffix, used until the socket's owner and mode are set. */
 const suffix = ".new";
 
-/** Access rights of a socket file. */
+/** Ownership and permissions of a socket file. */
 export interface SocketAccess {
-  /** Permission bits. */
   readonly mode: number;
-  /** Name of the group that owns the socket; root's group if there is no such group. */
+  /** Name of the owning group. Falls back to root if the group doesn't exist. */
   readonly group: string;
-  /** File in which groups are looked up. */
+  /** Group database, usually /etc/group. */
   readonly groupFile: string;
 }
 
 /**
- * Checks that a new daemon can create its socket at `socketPath`. The socket of a dead daemon may be there. Throws
- * SOCKET_IN_USE when a daemon listens there, and INVALID_SOCKET_PATH when no socket can be created.
+ * Checks that `socketPath` is free or holds a stale socket. Throws SOCKET_IN_USE if a daemon is listening on
+ * it, or INVALID_SOCKET_PATH if a socket can't be created there.
  */
 export async function claimSocketPath(socketPath: string): Promise<void> {
   const most = longestPath - suffix.length;
@@ -28,7 +27,7 @@ export async function claimSocketPath(socketPath: string): Promise<void> {
     throw invalid(`the path of the socket is too long: ${socketPath}: the limit is ${most} bytes`);
   const folder = path.dirname(socketPath);
   if (statOf(folder) === undefined)
-    // Without this check, the error would be EACCES, because libuv replaces the ENOENT of the kernel.
+    // Checked explicitly because libuv would report ENOENT as a misleading EACCES.
     throw invalid(`cannot create the socket ${socketPath}: the directory ${folder} does not exist`);
   const found = statOf(socketPath);
   if (found === undefined) return;
@@ -39,8 +38,8 @@ export async function claimSocketPath(socketPath: string): Promise<void> {
 }
 
 /**
- * Lets `server` listen on `socketPath` and replaces an existing socket. The new socket appears there only when it has
- * its owner and mode. Returns a function that removes the socket, unless another one has replaced it.
+ * Listens on `socketPath`, atomically replacing any existing socket once the owner and mode are set. Returns
+ * a cleanup function that removes the socket unless it has been replaced since.
  */
 export async function listenOnPath(
   server: net.Server,
@@ -53,7 +52,7 @@ export async function listenOnPath(
   await listening(server, () => {
     const umask = process.umask(0o177); // no other user can connect before group and mode are set
     try {
-      server.listen({ path: temporaryPath, backlog }); // creates the file before it returns
+      server.listen({ path: temporaryPath, backlog }); // creates the file synchronously
     } finally {
       process.umask(umask);
     }
@@ -73,7 +72,7 @@ export async function listenOnPath(
   };
 }
 
-/** Calls `listen` and resolves when `server` listens. Throws the error when it cannot. */
+/** Calls `listen` and waits for the server's `listening` or `error` event. */
 export function listening(server: net.Server, listen: () => void): Promise<void> {
   return new Promise((resolve, reject) => {
     const settle = (error?: Error) => {
@@ -86,7 +85,7 @@ export function listening(server: net.Server, listen: () => void): Promise<void>
   });
 }
 
-/** Whether a daemon listens on the socket, even if its queue of connections is full. */
+/** Whether a daemon is listening on the socket. A full backlog counts as alive. */
 function isAlive(socketPath: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = net.connect(socketPath);
@@ -100,7 +99,7 @@ function isAlive(socketPath: string): Promise<boolean> {
   });
 }
 
-/** Returns the id of the group from a file as in group(5), `name:password:id:members`. Returns 0 when it is missing. */
+/** Looks up the GID in a group(5) file (`name:password:gid:members`). Returns 0 if not found. */
 function groupId({ group, groupFile }: SocketAccess): number {
   for (const line of textOf(groupFile).split("\n")) {
     const [name, , id] = line.split(":");
@@ -113,7 +112,7 @@ function textOf(file: string): string {
   try {
     return readFileSync(file, "utf8");
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return ""; // node:fs throws only errors of this type
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return ""; // node:fs always throws ErrnoException
     throw error;
   }
 }

@@ -1,4 +1,4 @@
-// Requests with the header `Upgrade` (RFC 9110 §7.8). They pass the same guard, admission and checks as all others.
+// HTTP upgrades (RFC 9110 §7.8), subject to the same limits, admission and validation as other requests.
 import { type IncomingMessage, ServerResponse } from "node:http";
 import { WeftError } from "../../core/index.ts";
 import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
@@ -7,12 +7,13 @@ import { type Exchange, hasBody } from "./checked-request.ts";
 import type { AnswerShape } from "./route.ts";
 import { expectStream } from "./tls-handshake.ts";
 
-/** The requests whose connections Node's parser has left. */
+/** Upgrade requests, whose sockets Node has detached from its HTTP parser. */
 const upgrading = new WeakSet<IncomingMessage>();
 
 /**
- * Returns the answer to a request that asks for an upgrade, for which Node makes none. Unless it is {@link switchProtocols}, it closes
- * the connection. `head` is what has followed the request. Returns undefined for a client that did not wait for its last answer.
+ * Creates a ServerResponse for an upgrade request, since Node doesn't. Any response other than
+ * {@link switchProtocols} closes the connection. `head` holds the bytes that followed the request. Returns
+ * undefined if the client pipelined the request behind another one.
  */
 export function responseToUpgrade(
   incoming: IncomingMessage,
@@ -25,20 +26,23 @@ export function responseToUpgrade(
   try {
     outgoing.assignSocket(socket);
   } catch {
-    return void socket.destroy(); // another answer has the socket
+    return void socket.destroy(); // a response is still pending
   }
   upgrading.add(incoming);
   socket.unshift(head);
-  socket.once("end", () => socket.destroy()); // as Node does: a client that ends its half has gone
+  socket.once("end", () => socket.destroy()); // like Node, treat a half-close as a disconnect
   outgoing.shouldKeepAlive = false;
   outgoing.once("finish", () => {
     socket.end();
-    setTimeout(() => socket.destroy(), lingerMs).unref(); // no limit of the server counts for this connection any more
+    setTimeout(() => socket.destroy(), lingerMs).unref(); // server timeouts no longer apply to this socket
   });
   return outgoing;
 }
 
-/** Throws INVALID_REQUEST if a route needs an upgrade that the request does not ask for, and for a body that Node no longer reads. */
+/**
+ * Throws INVALID_REQUEST if the route requires an upgrade and the request has none, or if an upgrade request
+ * has a body, which Node would not read.
+ */
 export function checkUpgrade(exchange: Exchange | undefined, answer: AnswerShape): void {
   if (exchange === undefined) return;
   const { incoming } = exchange;
@@ -55,7 +59,7 @@ export function checkUpgrade(exchange: Exchange | undefined, answer: AnswerShape
     );
 }
 
-/** Answers with status 101, and hands the connection over. Destroys the connection when `signal` fires. */
+/** Sends the 101 response and hands over the connection, destroying it when `signal` fires. */
 export function switchProtocols(
   { incoming, outgoing }: Exchange,
   upgrade: Upgrade,

@@ -1,4 +1,4 @@
-// The messages inside a channel; see ../channel-protocol.ts. Each is one line of JSON.
+// Control messages for exec and attach, one JSON document per line; see ../channel-protocol.ts.
 import { constants } from "node:os";
 import { z } from "zod";
 import { ExecCreate } from "./container.ts";
@@ -6,15 +6,15 @@ import { ExecCreate } from "./container.ts";
 const Characters = z.number().int().min(0).max(65_535);
 const Size = z.strictObject({ columns: Characters, rows: Characters });
 
-/** The first message of POST /exec. `Size` is that of the terminal, if the program gets one. */
+/** The first message of POST /exec. `Size` is the terminal size, if a TTY is allocated. */
 export const ChannelExec = z.strictObject({ Program: ExecCreate, Size });
 export type ChannelExecInput = z.input<typeof ChannelExec>;
 
-/** The first message of POST /attach. With `Start`, the daemon starts the command once it has connected to it. */
+/** The first message of POST /attach. With `Start`, the daemon attaches, then starts the container. */
 export const ChannelAttach = z.strictObject({ Start: z.boolean(), Size });
 export type ChannelAttach = z.infer<typeof ChannelAttach>;
 
-/** Each further message of both requests. */
+/** Subsequent messages for exec and attach: a terminal resize or a signal. */
 export const ChannelControl = z.union([
   z.strictObject({ Size }),
   z.strictObject({

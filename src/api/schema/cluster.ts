@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { StringMap, Time } from "./fields.ts";
 
-/** A block of addresses for the subnets of new overlay networks. */
+/** An address range from which overlay subnets are allocated. */
 export const AddressPool = z
   .strictObject({
     Base: z.string().meta({ description: "The block's prefix, such as 10.64.0.0/10 or fd00:1::/48." }),
@@ -32,7 +32,7 @@ const Availability = z.enum(["active", "pause", "drain"]).meta({
   description: "Whether the node takes tasks of services: active: yes; pause: no new ones; drain: none.",
 });
 
-/** The settings of a new cluster and its first manager; the body of POST /v1/cluster/init. */
+/** Body of POST /v1/cluster/init: settings for a new cluster and its first manager. */
 export const ClusterInit = z
   .strictObject({
     AdvertiseAddr,
@@ -41,7 +41,7 @@ export const ClusterInit = z
         "The address and port at which the manager accepts other nodes. Default: port 2377 of every address.",
     }),
     DataPathAddr,
-    // Docker accepts the same ports (https://docs.docker.com/reference/cli/docker/swarm/init/#data-path-port).
+    // Same range as Docker (https://docs.docker.com/reference/cli/docker/swarm/init/#data-path-port).
     DataPathPort: z
       .number()
       .int()
@@ -74,10 +74,10 @@ export const ClusterInit = z
 export type ClusterInit = z.infer<typeof ClusterInit>;
 export type ClusterInitInput = z.input<typeof ClusterInit>;
 
-/** The largest file of a backup, in bytes. A restore gets it as one text in base64, and a text of Node has at most 512 MB. */
+/** A backup is restored from a single base64 string, and Node limits strings to 512 MB. */
 export const mostBackupBytes = 256 * 1024 * 1024;
 
-/** The body of POST /v1/cluster/restore. The addresses are for a host that is in no cluster. */
+/** Body of POST /v1/cluster/restore. The addresses apply only if the host is not in a cluster. */
 export const ClusterRestore = ClusterInit.pick({
   AdvertiseAddr: true,
   ListenAddr: true,
@@ -88,7 +88,7 @@ export const ClusterRestore = ClusterInit.pick({
   .meta({ id: "ClusterRestore" });
 export type ClusterRestore = z.infer<typeof ClusterRestore>;
 
-/** How a host joins a cluster; the body of POST /v1/cluster/join. */
+/** Body of POST /v1/cluster/join. */
 export const ClusterJoin = z
   .strictObject({
     Token: z
@@ -105,7 +105,7 @@ export const ClusterJoin = z
   .meta({ id: "ClusterJoin" });
 export type ClusterJoin = z.infer<typeof ClusterJoin>;
 
-/** The ids that a host gets when it creates or joins a cluster. */
+/** The IDs assigned when a host creates or joins a cluster. */
 export const ClusterMembership = z
   .strictObject({ ClusterId: z.string(), NodeId: z.string(), Warnings: z.array(z.string()).optional() })
   .meta({ id: "ClusterMembership" });
@@ -120,7 +120,6 @@ const RestartGrace = z.number().min(0).max(86_400).meta({
     "Seconds for which a node whose daemon is away keeps its tasks and names, while its host answers.",
 });
 
-/** The description of a cluster. */
 export const Cluster = z
   .strictObject({
     Id: z.string(),
@@ -150,7 +149,7 @@ export const Cluster = z
   .meta({ id: "Cluster" });
 export type Cluster = z.infer<typeof Cluster>;
 
-/** New settings of a cluster; the body of POST /v1/cluster/update. Missing fields stay as they are. */
+/** Body of POST /v1/cluster/update. Omitted fields are left unchanged. */
 export const ClusterUpdate = z
   .strictObject({
     DefaultAddrPools: z.array(AddressPool).optional(),
@@ -161,17 +160,16 @@ export const ClusterUpdate = z
   .meta({ id: "ClusterUpdate" });
 export type ClusterUpdate = z.infer<typeof ClusterUpdate>;
 
-/** What a node may do in the cluster. */
 export const NodeRole = z.enum(["worker", "manager"]).meta({ id: "NodeRole" });
 export type NodeRole = z.infer<typeof NodeRole>;
 
-/** What a host needs to join a cluster. Both fields are those of {@link ClusterJoin}. */
+/** The token and manager address to pass in {@link ClusterJoin}. */
 export const JoinToken = z.strictObject({ Token: z.string(), Manager: z.string() }).meta({ id: "JoinToken" });
 export type JoinToken = z.infer<typeof JoinToken>;
 /** `rotate` first revokes the role's tokens. `ttl`, in seconds, requests a single-use token. */
 export type JoinTokenOptions = { readonly rotate: boolean; readonly ttl?: number | undefined };
 
-/** The keys by which the nodes of a cluster encrypt what they send to each other. */
+/** The keys that encrypt traffic between nodes. */
 export const ClusterKeys = z
   .strictObject({
     Keys: z
@@ -190,7 +188,7 @@ export const ClusterKeys = z
   .meta({ id: "ClusterKeys" });
 export type ClusterKeys = z.infer<typeof ClusterKeys>;
 
-/** How a node is. Only a node that is ready gets new tasks, and only a node that is down loses its running tasks. */
+/** Only `ready` nodes are assigned new tasks, and only `down` nodes have their tasks rescheduled. */
 export const NodeState = z.enum(["ready", "unready", "away", "disconnected", "down"]).meta({
   description:
     "unready: it answers, but cannot take tasks; away: its daemon has ended in order; disconnected: no manager hears it; down: its tasks run elsewhere.",
@@ -214,7 +212,6 @@ export const NodeStatusCode = z.enum([
 ]);
 export type NodeStatusCode = z.infer<typeof NodeStatusCode>;
 
-/** The description of a node. */
 export const Node = z
   .strictObject({
     Id: z.string(),
@@ -264,7 +261,7 @@ export const Node = z
   .meta({ id: "Node" });
 export type Node = z.infer<typeof Node>;
 
-/** Changes of a node; the body of POST /v1/nodes/{node}/update. */
+/** Body of POST /v1/nodes/{node}/update. */
 export const NodeUpdate = z
   .strictObject({
     Role: NodeRole.optional(),

@@ -3,7 +3,7 @@ import { Seconds, StringMap, Time } from "./fields.ts";
 import { EndpointConfig } from "./network.ts";
 import { VolumeCreate } from "./volume.ts";
 
-/** A mount in a command's file system: a file or folder of the host, a new tmpfs, or a volume. */
+/** A bind mount, tmpfs or volume in a container's filesystem. */
 export const Mount = z
   .strictObject({
     Type: z.enum(["bind", "tmpfs", "volume"]),
@@ -26,7 +26,7 @@ export const Mount = z
   .meta({ id: "Mount" });
 export type Mount = z.infer<typeof Mount>;
 
-/** A device of the host that a command may use. */
+/** A host device exposed to a container. */
 const Device = z
   .strictObject({
     Source: z.string().meta({ description: "A device on the host, or a directory with devices." }),
@@ -38,7 +38,7 @@ const Device = z
   })
   .meta({ id: "Device" });
 
-/** How weft finds out whether a command works. A missing field has the image's value, or else its default. */
+/** Container health check. Omitted fields fall back to the image's values, then to the defaults. */
 export const HealthCheck = z
   .strictObject({
     Args: z.array(z.string()).optional().meta({
@@ -65,7 +65,7 @@ export const HealthCheck = z
   .meta({ id: "HealthCheck" });
 export type HealthCheck = z.infer<typeof HealthCheck>;
 
-/** A limit of setrlimit(2). */
+/** A resource limit; see setrlimit(2). */
 const Ulimit = z
   .strictObject({
     Name: z.string().meta({ description: "The name without RLIMIT_, such as nofile or nproc." }),
@@ -74,7 +74,7 @@ const Ulimit = z
   })
   .meta({ id: "Ulimit" });
 
-/** The command of a sandbox and its restrictions. */
+/** A container's process, filesystem, security settings and resource limits. */
 export const CommandConfig = z
   .strictObject({
     Image: z.string().optional().meta({
@@ -129,7 +129,7 @@ export const CommandConfig = z
   .meta({ id: "CommandConfig" });
 export type CommandConfig = z.infer<typeof CommandConfig>;
 
-/** When to restart a command that has ended. */
+/** When to restart a container after it exits. */
 export const RestartPolicy = z
   .strictObject({
     Name: z.enum(["no", "on-failure", "always", "unless-stopped"]).default("no"),
@@ -143,7 +143,7 @@ export const RestartPolicy = z
   .meta({ id: "RestartPolicy" });
 export type RestartPolicy = z.infer<typeof RestartPolicy>;
 
-/** How much of a command's output to keep. */
+/** Log rotation and log driver settings. */
 const LogConfig = z
   .strictObject({
     MaxSize: z.number().int().min(4096).optional().meta({
@@ -163,7 +163,7 @@ const LogConfig = z
   })
   .meta({ id: "LogConfig" });
 
-/** The configuration of a new sandbox; the body of POST /v1/containers. */
+/** Request body for creating a container. */
 export const ContainerCreate = z
   .strictObject({
     Name: z.string().default("").meta({ description: "Default: a random name." }),
@@ -204,13 +204,13 @@ export const ContainerCreate = z
 export type ContainerCreate = z.infer<typeof ContainerCreate>;
 export type ContainerCreateInput = z.input<typeof ContainerCreate>;
 
-/** The state of a sandbox in one word. */
+/** A container's lifecycle status. */
 export const ContainerStatus = z
   .enum(["created", "running", "restarting", "exited"])
   .meta({ id: "ContainerStatus" });
 export type ContainerStatus = z.infer<typeof ContainerStatus>;
 
-/** The state of a sandbox's command. */
+/** Runtime state of a container's process. */
 export const ContainerState = z
   .strictObject({
     Status: ContainerStatus,
@@ -235,7 +235,7 @@ export const ContainerState = z
   .meta({ id: "ContainerState" });
 export type ContainerState = z.infer<typeof ContainerState>;
 
-/** An endpoint in the description of its sandbox. */
+/** An endpoint as shown when inspecting a container. */
 export const ContainerEndpoint = z
   .strictObject({
     NetworkID: z.string(),
@@ -256,10 +256,10 @@ export const ContainerEndpoint = z
   .meta({ id: "ContainerEndpoint" });
 export type ContainerEndpoint = z.infer<typeof ContainerEndpoint>;
 
-/** An address and port at which a published port of a sandbox is open. */
+/** The host address and port of a published port. */
 const PortBinding = z.strictObject({ HostIp: z.string(), HostPort: z.string() }).meta({ id: "PortBinding" });
 
-/** The description of a sandbox. */
+/** Full container details, as returned by inspect. */
 export const Container = z
   .strictObject({
     Id: z.string(),
@@ -285,7 +285,7 @@ export const Container = z
   .meta({ id: "Container" });
 export type Container = z.infer<typeof Container>;
 
-/** A sandbox in a list. */
+/** An entry in a container listing. */
 export const ContainerSummary = z
   .strictObject({
     Id: z.string(),
@@ -309,13 +309,13 @@ export const ContainerSummary = z
   .meta({ id: "ContainerSummary" });
 export type ContainerSummary = z.infer<typeof ContainerSummary>;
 
-/** The exit status of a command; null when it is unknown. */
+/** A container's exit code, or null if unknown. */
 export const WaitResult = z
   .strictObject({ StatusCode: z.number().int().nullable() })
   .meta({ id: "WaitResult" });
 export type WaitResult = z.infer<typeof WaitResult>;
 
-/** Where `weft run` and `weft attach` connect to a sandbox's command, as root on the same host. */
+/** The conmon files that `weft run` and `weft attach` use. Requires root on the same host. */
 export const ContainerConsole = z
   .strictObject({
     Id: z.string(),
@@ -335,7 +335,7 @@ export const ContainerConsole = z
   .meta({ id: "Attachment" }); // its name in the OpenAPI file
 export type ContainerConsole = z.infer<typeof ContainerConsole>;
 
-/** An additional program to run in a sandbox. A missing field has the same value as for the sandbox's command. */
+/** A process to exec in a container. Omitted fields are inherited from the main process. */
 export const ExecCreate = z
   .strictObject({
     Args: z.array(z.string()).min(1),
@@ -349,7 +349,7 @@ export const ExecCreate = z
 export type ExecCreate = z.infer<typeof ExecCreate>;
 export type ExecCreateInput = z.input<typeof ExecCreate>;
 
-/** A process in a sandbox. */
+/** A process running in a container. */
 export const ContainerProcess = z
   .strictObject({
     Pid: z.number().int().meta({ description: "The process id on the host." }),

@@ -2,7 +2,7 @@ import { z } from "zod";
 import { StringMap } from "./fields.ts";
 import { EndpointConfig } from "./network.ts";
 
-/** The container engines that weft can set up. */
+/** Supported container engines. */
 export const EngineName = z.enum(["docker", "podman"]);
 export type EngineName = z.infer<typeof EngineName>;
 
@@ -18,7 +18,7 @@ export const EngineAdd = z
   .meta({ id: "EngineAdd" });
 export type EngineAdd = z.infer<typeof EngineAdd>;
 
-/** What weft has done to add or remove an engine. */
+/** The host changes made while adding or removing an engine. */
 export const EngineChanges = z
   .strictObject({
     Changes: z.array(z.string()).meta({ description: "What weft has changed outside of its own folders." }),
@@ -39,7 +39,7 @@ export const Engine = z
   .meta({ id: "Engine" });
 export type Engine = z.infer<typeof Engine>;
 
-/** One connection of an engine's container to a network; the body of POST /v1/attachments. */
+/** Body of POST /v1/attachments, which connects an engine's container to one network. */
 export const Attach = z
   .strictObject({
     Container: z.string().min(1).meta({ description: "The engine's id of the container." }),

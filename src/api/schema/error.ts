@@ -1,6 +1,6 @@
 import { z } from "zod";
 
-/** The body of an answer to a refused request. */
+/** Body of an error response. */
 export const ErrorBody = z
   .strictObject({
     message: z.string().meta({ description: "What is wrong, with the value, and what to do." }),

@@ -7,7 +7,7 @@ import { ClusterVolume } from "./volume.ts";
 
 const Count = z.number().min(0).optional();
 
-/** The counters of a running container. Those that its host cannot tell are absent. */
+/** Resource usage of a running container. Counters that the host can't provide are omitted. */
 export const ContainerStats = z
   .strictObject({
     Name: z.string(),
@@ -23,7 +23,7 @@ export const ContainerStats = z
   .meta({ id: "ContainerStats" });
 export type ContainerStats = z.infer<typeof ContainerStats>;
 
-/** What one node's probes of another have found. */
+/** Result of probing one node from another. */
 export const NodePing = z
   .strictObject({
     From: z.string(),
@@ -49,7 +49,7 @@ export const NodePing = z
   .meta({ id: "NodePing" });
 export type NodePing = z.infer<typeof NodePing>;
 
-/** One node's part of a list of the whole cluster. With a failure, items may be missing. */
+/** One node's results in a cluster-wide listing. May be incomplete if `Failure` is set. */
 export interface NodeList<Item> {
   readonly Node: string;
   readonly Items: Item[];
@@ -64,7 +64,7 @@ function nodeList<Item extends z.ZodType>(item: Item, id: string) {
   return z.strictObject({ Node: z.string(), Items: z.array(item), Failure }).meta({ id });
 }
 
-/** The {@link NodeList} of each kind. */
+/** {@link NodeList} schemas for each item type. */
 export const NodeFindings = nodeList(Finding, "NodeFindings");
 export type NodeFindings = z.infer<typeof NodeFindings>;
 export const NodeEngines = nodeList(Engine, "NodeEngines");

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { Time } from "./fields.ts";
 
-/** The texts come from other nodes, so each has a limit. */
+/** Strings are length-limited because they come from other nodes. */
 const Text = z.string().max(1000);
 const Count = z.number().int().min(0);
 
@@ -21,7 +21,7 @@ export const FlowEnd = z
   .meta({ id: "FlowEnd" });
 export type FlowEnd = z.infer<typeof FlowEnd>;
 
-/** All connections from one client to one port of one server. In a stream, the figures are those since the last report. */
+/** Aggregates connections from one client to one server port. Streamed counters are deltas. */
 export const Flow = z
   .strictObject({
     Type: z.literal("flow"),

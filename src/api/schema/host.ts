@@ -15,7 +15,7 @@ export const Version = z
   .meta({ id: "Version" });
 export type Version = z.infer<typeof Version>;
 
-/** Key figures of the daemon and its host. */
+/** Summary information about the daemon and its host. */
 export const Info = z
   .strictObject({
     Name: z
@@ -36,7 +36,7 @@ export const Info = z
   .meta({ id: "Info" });
 export type Info = z.infer<typeof Info>;
 
-/** A difference between the actual and the wanted state of the host. */
+/** A difference between the host's actual and desired state. */
 export const DriftItem = z
   .strictObject({
     Drift: z.enum(["missing", "changed", "left over", "interface gone", "port taken"]),
@@ -52,7 +52,7 @@ export const DriftItem = z
   .meta({ id: "DriftItem" });
 export type DriftItem = z.infer<typeof DriftItem>;
 
-/** The result of a repair: what it repaired, and what it could not repair. */
+/** Lists the drift that a repair fixed or failed to fix. */
 export const RepairReport = z
   .strictObject({
     Repaired: z.array(z.string()),
@@ -61,7 +61,7 @@ export const RepairReport = z
   .meta({ id: "RepairReport" });
 export type RepairReport = z.infer<typeof RepairReport>;
 
-/** One check of the doctor's report. */
+/** The result of one `weft doctor` check. */
 export const Finding = z
   .strictObject({
     Code: z.enum(Object.keys(checkNames) as FindingCode[]), // Object.keys() widens the keys to string
@@ -74,7 +74,7 @@ export const Finding = z
   .meta({ id: "Finding" });
 export type Finding = z.infer<typeof Finding>;
 
-/** Something that has happened on a host, or in a cluster. */
+/** An entry in the host or cluster event log. */
 export const Event = z
   .strictObject({
     Id: z.string().meta({ description: "Pass this as `since` to continue with the next event." }),
@@ -86,7 +86,7 @@ export const Event = z
   .meta({ id: "Event" });
 export type Event = z.infer<typeof Event>;
 
-/** A request whose effects are to be planned; the body of POST /v1/plan. */
+/** Body of POST /v1/plan: the request to dry-run. */
 export const PlanRequest = z
   .strictObject({
     Method: z.enum(["POST", "DELETE"]),
@@ -96,7 +96,7 @@ export const PlanRequest = z
   .meta({ id: "PlanRequest" });
 export type PlanRequest = z.infer<typeof PlanRequest>;
 
-/** The changes that a request would make in the kernel, and its answer. */
+/** Result of a dry run: the kernel changes that the request would make, and its response. */
 export const Plan = z
   .strictObject({
     Status: z.number().int().meta({ description: "The HTTP status that the request would get." }),
@@ -112,6 +112,5 @@ export const Plan = z
   .meta({ id: "Plan" });
 export type Plan = z.infer<typeof Plan>;
 
-/** The OpenAPI description of the daemon's interface. */
 export const OpenApiDocument = z.record(z.string(), z.unknown());
 export type OpenApiDocument = z.infer<typeof OpenApiDocument>;

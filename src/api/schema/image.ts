@@ -2,7 +2,7 @@ import { z } from "zod";
 import { HealthCheck } from "./container.ts";
 import { StringMap, Time } from "./fields.ts";
 
-/** A user's name and password at a registry. */
+/** Registry credentials. */
 export const AuthConfig = z
   .strictObject({
     Registry: z.string().meta({ description: "Its host, perhaps with a port. Docker Hub is docker.io." }),
@@ -12,7 +12,7 @@ export const AuthConfig = z
   .meta({ id: "AuthConfig" });
 export type AuthConfig = z.infer<typeof AuthConfig>;
 
-/** How the cluster asks the registries for the images of services. */
+/** Registry credentials and digest pinning options for service images. */
 export const RegistryAccess = z
   .strictObject({
     AuthConfigs: z
@@ -42,7 +42,7 @@ export const ImagePull = z
   .meta({ id: "ImagePull" });
 export type ImagePull = z.infer<typeof ImagePull>;
 
-/** How far a pull is. The last item has `Id` or `Error`. */
+/** A pull progress update. The final one has either `Id` or `Error`. */
 export const PullProgress = z
   .strictObject({
     Step: z.string(),
@@ -55,17 +55,16 @@ export type PullProgress = z.infer<typeof PullProgress>;
 
 const ArchivePath = z.string().startsWith("/").meta({ description: "A file on the daemon's host." });
 
-/** The body of POST /v1/images/import. The archive has the files of a root directory. */
+/** Body of POST /v1/images/import. The archive contains a root filesystem. */
 export const ImageImport = z
   .strictObject({ Path: ArchivePath, Name: z.string() })
   .meta({ id: "ImageImport" });
 export type ImageImport = z.infer<typeof ImageImport>;
 
-/** The body of POST /v1/images/load. The archive is from `docker save`, or has an OCI image layout. */
+/** Body of POST /v1/images/load. Accepts `docker save` and OCI image layout archives. */
 export const ImageLoad = z.strictObject({ Path: ArchivePath }).meta({ id: "ImageLoad" });
 export type ImageLoad = z.infer<typeof ImageLoad>;
 
-/** The description of an image. */
 export const Image = z
   .strictObject({
     Id: z.string(),
@@ -94,7 +93,7 @@ export const Image = z
   .meta({ id: "Image" });
 export type Image = z.infer<typeof Image>;
 
-/** What a request has removed. */
+/** Result of removing or pruning images. */
 export const ImageRemoval = z
   .strictObject({ Untagged: z.array(z.string()), Deleted: z.array(z.string()).meta({ description: "Ids." }) })
   .meta({ id: "ImageRemoval" });

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { StringMap, Time } from "./fields.ts";
 
-/** A subnet of a network, in requests and in answers. The fields have Docker's names. */
+/** IPAM settings for one subnet, in both requests and responses. Field names match Docker's. */
 export const IpamConfig = z
   .strictObject({
     Subnet: z
@@ -20,7 +20,7 @@ export const IpamConfig = z
   .meta({ id: "IpamConfig" });
 export type IpamConfig = z.infer<typeof IpamConfig>;
 
-/** The configuration of a new network; the body of POST /v1/networks. */
+/** Body of POST /v1/networks. */
 export const NetworkCreate = z
   .strictObject({
     Name: z.string(),
@@ -52,13 +52,13 @@ export const NetworkCreate = z
 export type NetworkCreate = z.infer<typeof NetworkCreate>;
 export type NetworkCreateInput = z.input<typeof NetworkCreate>;
 
-/** The answer to the creation of a network or a sandbox. */
+/** Response to a create request. */
 export const Created = z
   .strictObject({ Id: z.string(), Warnings: z.array(z.string()) })
   .meta({ id: "Created" });
 export type Created = z.infer<typeof Created>;
 
-/** The answer to the request to expose a network. */
+/** Response to exposing a network to host processes. */
 export const Exposure = z
   .strictObject({
     Domain: z.string().meta({ description: "The domain of the network's names, such as app.weft.internal." }),
@@ -69,7 +69,7 @@ export const Exposure = z
   .meta({ id: "Exposure" });
 export type Exposure = z.infer<typeof Exposure>;
 
-/** An endpoint in the description of its network. */
+/** An endpoint as shown when inspecting a network. */
 const NetworkEndpoint = z
   .strictObject({
     Name: z.string(),
@@ -82,7 +82,7 @@ const NetworkEndpoint = z
   })
   .meta({ id: "NetworkEndpoint" });
 
-/** An endpoint of a cluster's network, on any node. */
+/** An endpoint of a cluster-wide network, on any node. */
 const ClusterEndpoint = z
   .strictObject({
     Name: z.string(),
@@ -113,7 +113,7 @@ const NetworkService = z
   })
   .meta({ id: "NetworkService" });
 
-/** The link of the host that a network is built on. */
+/** The network's parent interface on the host. */
 export const NetworkParent = z
   .strictObject({
     Interface: z.string(),
@@ -136,7 +136,6 @@ export const NetworkParent = z
   .meta({ id: "NetworkParent" });
 export type NetworkParent = z.infer<typeof NetworkParent>;
 
-/** The description of a network. */
 export const Network = z
   .strictObject({
     Name: z.string(),
@@ -199,7 +198,7 @@ export const Network = z
   .meta({ id: "Network" });
 export type Network = z.infer<typeof Network>;
 
-/** The configuration of a sandbox's connection to a network. */
+/** Settings for connecting a container to a network. */
 export const EndpointConfig = z
   .strictObject({
     Network: z.string().meta({ description: "The network's name or id." }),
@@ -230,7 +229,7 @@ export const NetworkDisconnect = z
   .meta({ id: "NetworkDisconnect" });
 export type NetworkDisconnect = z.infer<typeof NetworkDisconnect>;
 
-/** The names of the networks that a prune removed. */
+/** Names of the pruned networks. */
 export const PruneReport = z
   .strictObject({ NetworksDeleted: z.array(z.string()) })
   .meta({ id: "PruneReport" });

@@ -23,7 +23,7 @@ export const PolicyRemove = z
   .meta({ id: "PolicyRemove" });
 export type PolicyRemove = z.infer<typeof PolicyRemove>;
 
-/** What a request has done with policies. */
+/** Result of applying or removing policies. */
 export const PolicyReport = z
   .strictObject({
     Changes: z.array(
@@ -42,7 +42,7 @@ export const PolicyReport = z
   .meta({ id: "PolicyReport" });
 export type PolicyReport = z.infer<typeof PolicyReport>;
 
-/** The description of a policy. */
+/** A stored policy and its metadata. */
 export const PolicyInfo = z
   .strictObject({
     Name: z.string(),
@@ -59,7 +59,7 @@ export const PolicyInfo = z
   .meta({ id: "PolicyInfo" });
 export type PolicyInfo = z.infer<typeof PolicyInfo>;
 
-/** Who may reach whom on a network. */
+/** A network's reachability matrix under the current policies. */
 export const PolicyMatrix = z
   .strictObject({
     Groups: z

@@ -1,9 +1,9 @@
-// A config is a secret whose data users can read again. So both have the same schemas.
+// Secrets and configs share these schemas. The difference is that config data can be read back.
 
 import { z } from "zod";
 import { StringMap, Time } from "./fields.ts";
 
-/** The body of POST /v1/secrets and of POST /v1/configs. */
+/** Body of POST /v1/secrets and POST /v1/configs. */
 export const SecretCreate = z
   .strictObject({
     Name: z.string(),
@@ -15,7 +15,7 @@ export const SecretCreate = z
   .meta({ id: "SecretCreate" });
 export type SecretCreate = z.infer<typeof SecretCreate>;
 
-/** The description of a secret or a config. */
+/** A stored secret or config. */
 export const Secret = z
   .strictObject({
     Id: z.string().meta({ description: "Each version has its own id." }),
@@ -39,7 +39,7 @@ const UnixId = z
   .max(2 ** 31 - 1)
   .default(0);
 
-/** A secret or a config as a read-only file of each task. */
+/** Mounts a secret or config as a read-only file in each task. */
 export const SecretReference = z
   .strictObject({
     Name: z.string(),

@@ -4,7 +4,7 @@ import { Seconds, StringMap, Time } from "./fields.ts";
 import { RegistryAccess } from "./image.ts";
 import { SecretReference } from "./secret.ts";
 
-/** What each task of a service runs. The other fields of a sandbox follow from the service. */
+/** Container template for a service's tasks. The omitted fields are derived from the service. */
 export const TaskContainer = ContainerCreate.omit({
   Name: true,
   Netns: true,
@@ -19,7 +19,7 @@ export const TaskContainer = ContainerCreate.omit({
   .meta({ id: "TaskContainer" });
 export type TaskContainer = z.infer<typeof TaskContainer>;
 
-/** A published port of a service. */
+/** A port published by a service. */
 export const ServicePort = z
   .strictObject({
     Published: z
@@ -42,7 +42,7 @@ export const ServicePort = z
   .meta({ id: "ServicePort" });
 export type ServicePort = z.infer<typeof ServicePort>;
 
-/** What a task needs of its node. A node gets no more tasks than it has room for. */
+/** Resources reserved per task. The scheduler never reserves more than a node's capacity. */
 export const Reservations = z
   .strictObject({
     Memory: z.number().int().min(0).default(0).meta({ description: "Bytes." }),
@@ -51,7 +51,7 @@ export const Reservations = z
   .meta({ id: "Reservations" });
 export type Reservations = z.infer<typeof Reservations>;
 
-/** How a service replaces its tasks when its configuration changes. */
+/** Rolling update settings. */
 const UpdateConfig = z
   .strictObject({
     Parallelism: z
@@ -72,7 +72,7 @@ const UpdateConfig = z
   })
   .meta({ id: "UpdateConfig" });
 
-/** The configuration of a service. */
+/** The user-defined configuration of a service. */
 export const ServiceSpec = z
   .strictObject({
     Name: z.string(),
@@ -136,13 +136,13 @@ export const ServiceSpec = z
 export type ServiceSpec = z.infer<typeof ServiceSpec>;
 export type ServiceSpecInput = z.input<typeof ServiceSpec>;
 
-/** The body of POST /v1/services, and of an update. */
+/** Request body for creating or updating a service. */
 export const ServiceRequest = ServiceSpec.extend({ Registries: RegistryAccess.optional() }).meta({
   id: "ServiceRequest",
 });
 export type ServiceRequest = z.infer<typeof ServiceRequest>;
 
-/** How far the last update of a service is. */
+/** Progress of a service's latest rolling update. */
 const UpdateStatus = z
   .strictObject({
     State: z.enum(["updating", "paused", "completed", "rolling-back", "rolled-back"]),
@@ -171,7 +171,7 @@ export const PortProblem = z.strictObject({
 });
 export type PortProblem = z.infer<typeof PortProblem>;
 
-/** The description of a service. */
+/** A service's spec and current status. */
 export const Service = z
   .strictObject({
     Id: z.string(),
@@ -208,13 +208,13 @@ export const Service = z
   .meta({ id: "Service" });
 export type Service = z.infer<typeof Service>;
 
-/** The response to a change of a service. Compare `Version` with the service's `UpdateStatus` to follow this particular change. */
+/** Response to a service change. Match `Version` against `UpdateStatus` to track its rollout. */
 export const ServiceChange = z
   .strictObject({ Id: z.string(), Version: z.number().int(), Warnings: z.array(z.string()) })
   .meta({ id: "ServiceChange" });
 export type ServiceChange = z.infer<typeof ServiceChange>;
 
-/** The state of a task. The words are those of Docker's swarm, which has some more. */
+/** A subset of Docker Swarm's task states. */
 export const TaskState = z
   .enum([
     "pending",
@@ -236,7 +236,6 @@ export const TaskState = z
   });
 export type TaskState = z.infer<typeof TaskState>;
 
-/** The description of a task. */
 export const Task = z
   .strictObject({
     Id: z.string(),
@@ -259,12 +258,12 @@ export const Task = z
   .meta({ id: "Task" });
 export type Task = z.infer<typeof Task>;
 
-/** The services whose progress a client follows. */
+/** Selects the services to watch. */
 export const ServiceProgressRequest = z
   .strictObject({ Services: z.array(z.string()).meta({ description: "Names or ids." }) })
   .meta({ id: "ServiceProgressRequest" });
 
-/** A change of some services or of their tasks. */
+/** An incremental update on the watched services and their tasks. */
 export const ServiceProgress = z
   .strictObject({
     Services: z.array(Service).meta({ description: "In the order of the request." }),
@@ -276,7 +275,7 @@ export const ServiceProgress = z
   .meta({ id: "ServiceProgress" });
 export type ServiceProgress = z.infer<typeof ServiceProgress>;
 
-/** A line of a task's output. */
+/** A log line from a task. */
 export const TaskOutput = z
   .strictObject({
     Task: z.string().meta({ description: "The task's name." }),

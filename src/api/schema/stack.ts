@@ -5,7 +5,7 @@ import { NetworkCreate } from "./network.ts";
 import { SecretCreate } from "./secret.ts";
 import { ServiceSpec } from "./service.ts";
 
-/** Networks, secrets, configs, policies and services that are deployed together; the body of POST /v1/stacks/NAME. */
+/** Body of POST /v1/stacks/NAME: services and related resources that are deployed together. */
 export const StackSpec = z
   .strictObject({
     Networks: z
@@ -29,7 +29,7 @@ export const StackSpec = z
 export type StackSpec = z.infer<typeof StackSpec>;
 export type StackSpecInput = z.input<typeof StackSpec>;
 
-/** What a request has done with a part of a stack. */
+/** What happened to one resource when a stack was deployed or removed. */
 export const StackChange = z
   .strictObject({
     Kind: z.enum(["network", "secret", "config", "policy", "service"]),

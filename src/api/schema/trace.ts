@@ -1,10 +1,10 @@
 import { z } from "zod";
 
-/** What a probe is. Without a port, it is an ICMP echo request. */
+/** Protocol of a trace probe. A probe without a port is an ICMP echo request. */
 export const ProbeProtocol = z.enum(["tcp", "udp", "icmp"]);
 export type ProbeProtocol = z.infer<typeof ProbeProtocol>;
 
-/** What to trace; the body of POST /v1/trace. */
+/** Body of POST /v1/trace. */
 export const TraceRequest = z
   .strictObject({
     From: z.string().min(1).max(400).meta({
@@ -39,7 +39,7 @@ export const TraceRequest = z
   .meta({ id: "TraceRequest" });
 export type TraceRequest = z.infer<typeof TraceRequest>;
 
-/** Why a probe got no answer. docs/guides/troubleshooting.md explains each. */
+/** Why a probe got no reply. Each cause is explained in docs/guides/troubleshooting.md. */
 export const TraceCause = z
   .enum([
     ...["unknown-name", "no-shared-network", "dead-name-server"],
@@ -53,7 +53,7 @@ export const TraceCause = z
   .meta({ id: "TraceCause" });
 export type TraceCause = z.infer<typeof TraceCause>;
 
-/** One step of a probe or of its answer. */
+/** One hop on the forward or return path. */
 export const TraceHop = z
   .strictObject({
     Node: z.string(),
@@ -84,7 +84,7 @@ export const TraceHop = z
   .meta({ id: "TraceHop" });
 export type TraceHop = z.infer<typeof TraceHop>;
 
-/** The way of a probe, and the verdict. */
+/** The path that a probe took, and the diagnosis. */
 export const Trace = z
   .strictObject({
     Reachable: z.boolean(),

@@ -14,7 +14,6 @@ export const VolumeCreate = z
   .meta({ id: "VolumeCreate" });
 export type VolumeCreate = z.infer<typeof VolumeCreate>;
 
-/** The description of a volume. */
 export const Volume = VolumeCreate.extend({
   Driver: z.literal("local"),
   CreatedAt: Time,
@@ -23,13 +22,13 @@ export const Volume = VolumeCreate.extend({
 }).meta({ id: "Volume" });
 export type Volume = z.infer<typeof Volume>;
 
-/** What a request has removed. */
+/** Names of the pruned volumes. */
 export const VolumeRemoval = z
   .strictObject({ VolumesDeleted: z.array(z.string()) })
   .meta({ id: "VolumeRemoval" });
 export type VolumeRemoval = z.infer<typeof VolumeRemoval>;
 
-/** A volume on a node of the cluster. */
+/** A volume on a cluster node. */
 export const ClusterVolume = z
   .strictObject({
     Name: z.string(),
@@ -44,7 +43,7 @@ export const ClusterVolume = z
   .meta({ id: "ClusterVolume" });
 export type ClusterVolume = z.infer<typeof ClusterVolume>;
 
-/** The nodes that a volume's tasks leave and move to. */
+/** Source and destination nodes for moving the tasks bound to a volume. */
 export const VolumeMove = z.strictObject({
   node: z.string().optional().meta({ description: "Required if the volume is bound on several nodes." }),
   to: z

@@ -1,17 +1,17 @@
-// What the status of a node, a service, a task or a flow means. The daemon and its clients say the same about it.
-// Clients import this file directly, because src/api/index.ts would load the schemas.
+// Status helpers shared by the daemon and its clients, so both describe nodes, services, tasks and flows the
+// same way. Clients import this file directly, because src/api/index.ts would load the schemas.
 
 import type { Finding, NodeState, PortProblem, Service, Task } from "../schema/index.ts";
 import { checkOf } from "./checks.ts";
 
 export { checkOf, isClusterCheck } from "./checks.ts";
 
-/** Whether nothing of a task runs any more. */
+/** Whether the task is in a terminal state. */
 export function hasEnded({ State }: Task): boolean {
   return ["complete", "failed", "rejected", "shutdown", "orphaned"].includes(State);
 }
 
-/** Returns a task's name without its id, which says nothing to people. */
+/** Strips the ID suffix from a task name, for display. */
 export function shortTaskName(name: string): string {
   const parts = name.split(".");
   return parts.length > 2 && /^\w{12,}$/.test(parts.at(-1) ?? "") ? parts.slice(0, -1).join(".") : name;
@@ -27,7 +27,7 @@ const nodeAdvice: Readonly<Record<NodeState, string>> = {
   down: "start the node, or remove it with weft node rm",
 };
 
-/** Reports a node that is not ready, or that is ready and has a complaint. */
+/** Builds a doctor finding for a node that is not ready, or is ready but reports a problem. */
 export function nodeFinding(hostname: string, state: NodeState, reason: string): Finding {
   return {
     ...checkOf(state === "ready" ? "cluster-node-warning" : "cluster-node-state", hostname),
@@ -37,11 +37,11 @@ export function nodeFinding(hostname: string, state: NodeState, reason: string):
   };
 }
 
-/** What to do about a server that does not listen where its published port leads. */
+/** Hint for a server that isn't listening on the target of its published port. */
 export const listenAdvice =
   "let the server listen on 0.0.0.0 and on that port, or publish the port on which it listens";
 
-/** Reports a service that lacks tasks, whose update has paused, or whose published ports do not work. */
+/** Builds doctor findings for missing tasks, paused updates, broken ports and unspread replicas. */
 export function serviceFindings({
   Spec: { Name },
   Problems,

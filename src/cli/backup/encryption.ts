@@ -1,5 +1,5 @@
-// Backups use the age format (https://age-encryption.org/v1). The CLI encrypts and decrypts them, so private keys and
-// passphrases never reach the daemon, which may be on another host.
+// Backups use the age format (https://age-encryption.org/v1). The CLI encrypts and decrypts them, so private
+// keys and passphrases never reach the daemon, which may be on another host.
 
 import { resolve } from "node:path";
 import { type Command, Option } from "commander";
@@ -8,7 +8,7 @@ import { ExitError, UsageError } from "../failures.ts";
 import { readUserFile } from "../options/user-file.ts";
 import { collect } from "../weft-command.ts";
 
-/** The values of {@link addEncryptionOptions} and {@link addDecryptionOptions}. */
+/** Parsed options from {@link addEncryptionOptions} and {@link addDecryptionOptions}. */
 export interface KeyOptions {
   readonly recipient?: readonly string[];
   readonly passphraseFile?: string;
@@ -21,7 +21,7 @@ const passphraseHeader = `${ageHeader}-> scrypt `;
 
 const passphraseOption = () => new Option("--passphrase-file <file>", "Read the passphrase from a file");
 
-/** Adds the options of a command that writes a backup. */
+/** Adds the key options for commands that write a backup. */
 export function addEncryptionOptions(command: Command): Command {
   return command
     .option("-r, --recipient <key>", "Encrypt to an age public key (repeatable)", collect)
@@ -29,14 +29,14 @@ export function addEncryptionOptions(command: Command): Command {
     .addOption(new Option("--plaintext", "Do not encrypt").conflicts(["recipient", "passphraseFile"]));
 }
 
-/** Adds the options of a command that reads a backup. */
+/** Adds the key options for commands that read a backup. */
 export function addDecryptionOptions(command: Command): Command {
   return command
     .option("-i, --identity <file>", "Decrypt with the age private keys in a file")
     .addOption(passphraseOption().conflicts("identity"));
 }
 
-/** Encrypts a backup as it streams. Throws UsageError for a missing or invalid key, before reading from `backup`. */
+/** Encrypts a backup stream. A missing or invalid key throws UsageError before `backup` is read. */
 export async function encryptBackup(
   context: CliContext,
   backup: AsyncIterable<Uint8Array>,
@@ -62,7 +62,10 @@ export async function encryptBackup(
   return encrypter.encrypt(ReadableStream.from(backup));
 }
 
-/** Returns the plaintext of a backup file. An encrypted file is authenticated in full first. Throws UsageError and ExitError. */
+/**
+ * Returns the plaintext of a backup file. An encrypted file is authenticated in full first. Throws UsageError
+ * and ExitError.
+ */
 export async function decryptBackup(
   context: CliContext,
   file: string,

@@ -8,7 +8,6 @@ interface AttachCommandOptions {
   readonly detachKeys?: string;
 }
 
-/** `weft attach`. */
 export function attachCommand(command: Command, context: CliContext): void {
   command
     .argument("<container>", "Name or ID")

@@ -1,4 +1,4 @@
-import { promises as files } from "node:fs"; // loads at its first use, unlike node:fs/promises
+import { promises as files } from "node:fs"; // lazily loaded, unlike node:fs/promises
 import type { FileHandle } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
@@ -14,7 +14,6 @@ Examples:
   weft capture web -w web.pcapng
   ssh HOST weft capture web | wireshark -k -i -`;
 
-/** `weft capture`. */
 export function captureCommand(command: Command, context: CliContext): void {
   command
     .argument("<container>", "A container of any engine on this host")
@@ -31,7 +30,8 @@ export function captureCommand(command: Command, context: CliContext): void {
           let file: FileHandle | undefined;
           try {
             for await (const chunk of context.client.capture(container, { port })) {
-              // Only now, so that a wrong name leaves an existing file as it is. Packets can hold passwords.
+              // Open lazily so a mistyped container name doesn't truncate the file. Keep it private: packets
+              // may contain passwords.
               if (write !== "-") file ??= await openPrivate(resolve(cwd(), write));
               await (file === undefined ? context.print(chunk) : file.appendFile(chunk));
               if (drops.isFirst(chunk))
@@ -47,7 +47,7 @@ export function captureCommand(command: Command, context: CliContext): void {
     );
 }
 
-/** A file that exists becomes private too. A pipe or a device keeps its mode. */
+/** Opens a file with mode 0600, tightening an existing file too. Pipes and devices keep their mode. */
 async function openPrivate(path: string): Promise<FileHandle> {
   const file = await files.open(path, "w", 0o600);
   const stats = await file.stat();
@@ -60,7 +60,7 @@ function parsePort(text: string): number {
   throw new InvalidArgumentError("It should be a port from 1 to 65535.");
 }
 
-/** Finds the first block of statistics in a pcapng stream. The daemon writes one when the kernel has dropped packets. */
+/** Detects the first pcapng statistics block, which the daemon emits when the kernel drops packets. */
 class DropReader {
   #unread = Buffer.alloc(0);
   #isFound = false;
@@ -68,7 +68,7 @@ class DropReader {
   isFirst(chunk: Uint8Array): boolean {
     if (this.#isFound) return false;
     this.#unread = Buffer.concat([this.#unread, chunk]);
-    // Each block begins with its type and its length.
+    // Each block starts with a 32-bit type and a 32-bit length.
     while (this.#unread.length >= 8 && this.#unread.length >= this.#unread.readUInt32LE(4)) {
       this.#isFound ||= this.#unread.readUInt32LE(0) === statisticsBlock;
       this.#unread = this.#unread.subarray(Math.max(8, this.#unread.readUInt32LE(4)));

@@ -35,7 +35,6 @@ import {
 } from "../weft-command.ts";
 import { backupCommand } from "./store.ts";
 
-/** `weft cluster …`. */
 export function clusterCommand(command: Command, context: CliContext): void {
   initCommand(command.command("init"), context);
   joinCommand(command.command("join"), context);
@@ -85,7 +84,7 @@ function caCommand(command: Command, context: CliContext): void {
     );
 }
 
-/** The options of `weft cluster init` by the field of the API request that they set. */
+/** Options for `weft cluster init`, keyed by API request field. */
 const initOptions = {
   AdvertiseAddr: text(
     "--advertise-addr <address>",
@@ -145,7 +144,7 @@ function initCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** The options of `weft cluster join` by the field of the API request that they set. */
+/** Options for `weft cluster join`, keyed by API request field. */
 const joinOptions = {
   Token: text("--token <token>", "Join token; - reads it from standard input, where no other user sees it"),
   AdvertiseAddr: initOptions.AdvertiseAddr,
@@ -159,7 +158,7 @@ function joinCommand(command: Command, context: CliContext): void {
     .argument("<manager>", "Address of a manager, with its port if it is not 2377")
     .action(async (manager: string, { Token, ...addresses }: FieldsOf<typeof joinOptions>) => {
       const token = Token === "-" ? await context.readLine() : Token;
-      // A daemon that has not restarted since an upgrade sends no warnings.
+      // An older daemon that is still running after an upgrade omits `Warnings`.
       const { NodeId, Warnings = [] } = await new Progress(context.environment).during(
         `Joining the cluster at ${manager}`,
         () => context.client.joinCluster({ Token: token, Manager: manager, ...addresses }),
@@ -170,9 +169,9 @@ function joinCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Prints what is wrong with the number of managers, if this host is a manager. */
+/** Prints a warning if the manager quorum is at risk. Does nothing on a worker. */
 export async function warnOfQuorum(context: CliContext): Promise<void> {
-  // A worker refuses this request. No error here may fail the command, whose change has succeeded.
+  // Workers reject this request. The change already succeeded, so errors here must not fail the command.
   const advice = await context.client.cluster().then(
     ({ Quorum }) => Quorum.Advice,
     (error: unknown) => (isWeftError(error, "NO_QUORUM") ? error.message : ""),
@@ -198,7 +197,10 @@ function restoreCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Waits until each node has found a restored manager or is down, and names the others. New tasks would all run on this host before. */
+/**
+ * Waits for each node to reconnect to the restored manager or be marked down, then warns about any that
+ * aren't ready. Until they reconnect, all new tasks would be scheduled on this host.
+ */
 async function waitForNodes(context: CliContext): Promise<void> {
   const missing = async () => (await context.client.nodes()).filter(({ Status }) => Status !== "ready");
   const isSettled = async () => (await missing()).every(({ Status }) => Status !== "disconnected");
@@ -292,7 +294,7 @@ async function printJoinCommand(
 ): Promise<void> {
   const { Token, Manager } = await context.client.joinToken({ role, rotate, ttl });
   if (quiet) return context.print(`${Token}\n`);
-  const address = Manager.startsWith("[") ? `'${Manager}'` : Manager; // a shell may take brackets for a pattern
+  const address = Manager.startsWith("[") ? `'${Manager}'` : Manager; // shells may treat brackets as a glob
   await context.print(
     `To add a ${role}, run this command on another host:\n\n  weft cluster join --token ${Token} ${address}\n`,
   );
@@ -336,7 +338,7 @@ function addPoolOptions(command: Command): Command {
     );
 }
 
-/** Returns the API's field for the options. IPv6 subnets always have /64. Throws UsageError and INVALID_PREFIX. */
+/** Builds the address pool request field. IPv6 always uses /64. Throws UsageError or INVALID_PREFIX. */
 function poolsOf({ defaultAddrPool = [], defaultAddrPoolMaskLength: length }: PoolOptions): {
   readonly DefaultAddrPools?: AddressPool[];
 } {

@@ -4,13 +4,13 @@ import type { CliContext } from "../context.ts";
 import { defaultContext, readContexts } from "../contexts/context-file.ts";
 import { optionOf } from "../weft-command.ts";
 
-/** How long to wait for the daemon, ms. The user has pressed a key and waits too. */
+/** Daemon timeout for completions. Kept short because the user is waiting at the prompt. */
 const namesTimeoutMs = 1000;
 
-/** Creates the command `weft` with all its subcommands. */
+/** Builds the root `weft` command and its subcommands. */
 type CreateProgram = (context: CliContext) => Command;
 
-/** `weft __complete -- WORDS… CURRENT`, which the completion scripts run. */
+/** `weft __complete -- WORDS… CURRENT`, called by the shell completion scripts. */
 export function completeCommand(command: Command, context: CliContext, createProgram: CreateProgram): void {
   command.argument("[words...]").action(async (words: readonly string[]) => {
     const { candidates, shellWords } = await complete(words, context, createProgram);
@@ -30,7 +30,8 @@ async function complete(
   const before = words.slice(0, -1).filter((word, at) => word !== "help" || at !== 0);
   const { daemon } = context;
   const program = createProgram(context);
-  // Only before the command: `stack deploy -c` and `context create --host` are other options.
+  // Only read global options before the subcommand: `stack deploy -c` and `context create --host` reuse these
+  // flags.
   const commandNames = program.commands.map((command) => command.name());
   const end = before.findIndex((word) => commandNames.includes(word));
   const ownOptions = end < 0 ? before : before.slice(0, end);
@@ -40,13 +41,13 @@ async function complete(
   const names = namesFrom(context);
   const position = positionAfter(program, before);
   if (position.command.name() !== "plan") return completionAt(position, current, names);
-  // The arguments of `weft plan` are another command line of weft.
+  // `weft plan` takes a nested weft command line.
   const planned = words.slice(words.indexOf("plan") + 1);
   if (planned.length > 1 && !planned[0]?.startsWith("-")) return complete(planned, context, createProgram);
   return completionAt(current.startsWith("-") ? position : positionAfter(program, []), current, names);
 }
 
-/** Returns the value of an option before the cursor. */
+/** Returns an option's value from the words typed so far. */
 function valueIn(words: readonly string[], short: string, long: string): string | undefined {
   const at = words.findIndex((word) => word === short || word === long);
   const assigned = words.find((word) => word.startsWith(`${long}=`))?.slice(long.length + 1);
@@ -61,10 +62,10 @@ function namesFrom(context: CliContext): NameSource {
       const objects = await list(
         new WeftClient({ ...context.clientOptions, signal: context.environment.timeout(namesTimeoutMs) }),
       );
-      // bash puts a name into the line as it is, and a node or another host may have chosen it.
+      // bash inserts completions unquoted, and these names may come from an untrusted host.
       return objects.map(({ Name }) => Name).filter((name) => /^\w[\w.:/@+-]*$/.test(name));
     } catch {
-      return []; // An error message would appear in the middle of the user's command line.
+      return []; // An error message would garble the user's command line.
     }
   };
   return {
@@ -84,10 +85,10 @@ function namesFrom(context: CliContext): NameSource {
   };
 }
 
-/** What the shell adds to the candidates by itself. */
+/** Which of the shell's built-in completions to add to the candidates. */
 type ShellWords = "none" | "files" | "folders" | "commands";
 
-/** A word that the shell offers to the user. */
+/** A completion suggestion. */
 interface Candidate {
   readonly value: string;
   readonly description?: string;
@@ -98,7 +99,7 @@ interface Completion {
   readonly shellWords: ShellWords;
 }
 
-/** Asks the daemon for names. The functions return no names if the daemon does not answer. */
+/** Fetches object names to complete. Returns empty lists if the daemon is unreachable. */
 interface NameSource {
   readonly networks: () => Promise<readonly string[]>;
   readonly nodes: () => Promise<readonly string[]>;
@@ -108,20 +109,20 @@ interface NameSource {
   readonly contexts: () => readonly string[];
 }
 
-/** The state of a command line before the word at the cursor. */
+/** Parser state at the word being completed. */
 interface Position {
   readonly command: Command;
   /** Number of operands before the cursor. */
   readonly operands: number;
-  /** The option whose value is at the cursor. */
+  /** The option whose value is being completed. */
   readonly option: Option | undefined;
-  /** False after `--` and in the arguments of a command that weft runs. */
+  /** False after `--` and within a nested command's arguments. */
   readonly optionsAllowed: boolean;
-  /** Whether the first operand is an image, because the command has the option --rootfs and the user has not given it. */
+  /** Whether the first operand is an image: the command supports --rootfs but it wasn't passed. */
   readonly takesImage: boolean;
 }
 
-/** Reads the words before the cursor. */
+/** Parses the words before the cursor. */
 function positionAfter(program: Command, words: readonly string[]): Position {
   let command = program;
   let operands = 0;
@@ -139,7 +140,7 @@ function positionAfter(program: Command, words: readonly string[]): Position {
       const subcommand = command.commands.find((sub) => sub.name() === word || sub.aliases().includes(word));
       if (subcommand !== undefined) command = subcommand;
       else operands++;
-      // The options after the first operand of run, exec and plan belong to another command.
+      // For run, exec and plan, options after the first operand belong to the nested command.
       const runsCommand = command.registeredArguments.some((argument) => argument.name() === "command");
       if (operands > 0 && runsCommand) optionsAllowed = false;
     }
@@ -151,7 +152,7 @@ function positionAfter(program: Command, words: readonly string[]): Position {
   return { command, operands, option, optionsAllowed, takesImage };
 }
 
-/** Returns the candidates at `position` that begin with `current`, the part of the word before the cursor. */
+/** Returns the candidates at `position` that start with `current`, the partially typed word. */
 async function completionAt(position: Position, current: string, names: NameSource): Promise<Completion> {
   const { command, operands, option, optionsAllowed } = position;
   if (option !== undefined) return optionValue(option, current, "", names);
@@ -168,9 +169,9 @@ async function completionAt(position: Position, current: string, names: NameSour
   const argument = known[operands] ?? known.findLast(({ variadic }) => variadic);
   if (argument === undefined) return nothing;
   if (argument.argChoices !== undefined) return among(argument.argChoices.map(candidate), current);
-  // The words after a program's name are its arguments, which are often files.
+  // Arguments to the nested command are often files.
   const kind = argument.name() === "command" && operands >= known.length ? "file" : argument.name();
-  if (kind === "node" && command.parent?.name() === "lab") return nothing; // only the nodes of the cluster are known
+  if (kind === "node" && command.parent?.name() === "lab") return nothing; // only cluster node names can be looked up
   return valuesOf(kind, current, "", names);
 }
 
@@ -180,7 +181,7 @@ function candidate(value: string): Candidate {
   return { value };
 }
 
-/** Returns the candidates that begin with `current`. `prefix` is an option that is in the same word. */
+/** Keeps the candidates that start with `current` and prepends `prefix`, such as `--network=`. */
 function among(candidates: readonly Candidate[], current: string, prefix = ""): Completion {
   const matching = candidates.filter(({ value }) => value.startsWith(current));
   return { candidates: matching.map((one) => ({ ...one, value: prefix + one.value })), shellWords: "none" };
@@ -206,7 +207,7 @@ async function optionValue(
   return valuesOf(/<([^>.]+)/.exec(option.flags)?.[1] ?? "", current, prefix, names);
 }
 
-/** Completes a value by its kind, which is the name that the help gives to it: `<network>`, `<file>`. */
+/** Completes a value based on its placeholder in the help text, such as `<network>` or `<file>`. */
 async function valuesOf(
   kind: string,
   current: string,

@@ -4,7 +4,6 @@ import type { CliContext } from "../context.ts";
 const completionShells = ["bash", "zsh", "fish"] as const;
 export type CompletionShell = (typeof completionShells)[number];
 
-/** `weft completion`. */
 export function completionCommand(command: Command, context: CliContext): void {
   command
     .addArgument(new Argument("<shell>", "bash, zsh or fish").choices(completionShells))
@@ -18,8 +17,9 @@ Examples:
   weft completion zsh > /usr/local/share/zsh/site-functions/_weft
   weft completion fish > ~/.config/fish/completions/weft.fish`;
 
-// The scripts know no commands. They run `weft __complete -- WORDS… CURRENT`, which prints one candidate per line, with a
-// tab and a description. Its last line tells the shell what to add: `:none`, `:files`, `:folders` or `:commands`.
+// These scripts just call `weft __complete -- WORDS… CURRENT`. It prints one candidate per line, with a
+// tab-separated description, and a final directive selecting the shell's built-in completion: `:none`,
+// `:files`, `:folders` or `:commands`.
 
 const bash = `# bash completion for weft
 _weft() {
@@ -92,5 +92,4 @@ end
 complete --command weft --no-files --arguments '(__weft_complete)'
 `;
 
-/** The completion script of each shell. */
 export const completionScripts: Readonly<Record<CompletionShell, string>> = { bash, zsh, fish };

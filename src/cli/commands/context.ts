@@ -14,7 +14,7 @@ import {
 import { addFormatOption } from "../text/template.ts";
 import { printObjects } from "./inspect.ts";
 
-/** `weft context …`. None of these commands asks a daemon, so a context can exist before its host has weft. */
+/** `weft context` never contacts a daemon, so a context can be created before weft is installed. */
 export function contextCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
   useCommand(command.command("use"), context);
@@ -71,7 +71,7 @@ function useCommand(command: Command, context: CliContext): void {
       writeContexts(env, { ...readContexts(env), Current: context.daemon.find(name).Name });
       await context.print(`${name}\n`);
       const variable = ["WEFT_HOST", "WEFT_SOCKET", "WEFT_CONTEXT"].find((one) => env[one]);
-      // The default context is the daemon that WEFT_HOST names.
+      // The default context points at WEFT_HOST.
       const selected = variable === "WEFT_CONTEXT" ? env.WEFT_CONTEXT : defaultContext;
       if (variable !== undefined && selected !== name)
         await context.printWarnings([`the variable ${variable} overrides the context: unset it`]);

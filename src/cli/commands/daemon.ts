@@ -14,9 +14,8 @@ import {
   foldersOf,
 } from "../options/daemon-options.ts";
 
-/** `weft daemon`. */
 export function daemonCommand(command: Command, context: CliContext): void {
-  // After `weft context use`, the daemon still has to start at the next boot.
+  // Ignore the selected context, so that `weft context use` can't stop the daemon from starting at boot.
   command.hook("preAction", () => {
     context.daemon.context ??= defaultContext;
   });
@@ -40,11 +39,11 @@ async function checkConfigFile({ config }: DaemonOptions, { environment }: CliCo
 
 const stoppingStatus = "Stopping; commands and networks continue";
 
-/** Runs the daemon and reports its state to the process and to the service manager that started it. */
+/** Runs the daemon and reports its readiness to the parent process and the service manager. */
 async function runAndReport(options: DaemonOptions, context: CliContext): Promise<void> {
   const { cwd, env } = context.environment;
   const report = new ReadinessReport(env);
-  // Removes a variable from the environment that child processes inherit.
+  // Takes process.env itself, to unset a variable that child processes must not inherit.
   const manager = await ServiceManager.of(process.env, (message) => void context.printError(message));
   try {
     if (options.netns !== undefined) return await runInNetns(options, context, report, manager);
@@ -75,8 +74,8 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
 }
 
 /**
- * Runs the daemon in a child process, because a process cannot move all its threads to another network namespace.
- * Forwards signals to the child and reports for it.
+ * Runs the daemon in a child process, because a process can't move all its threads into another network
+ * namespace. Forwards signals to the child and relays its readiness.
  */
 async function runInNetns(
   options: DaemonOptions,
@@ -97,7 +96,7 @@ async function runInNetns(
   if (result !== undefined && "pid" in result) manager.ready(`Process ${result.pid} serves ${netns}`);
   const status = await ended;
   if (status === 0) return;
-  // The child has printed its error itself.
+  // Don't repeat an error that the child has already printed.
   const hasPrinted = result !== undefined && "error" in result;
   throw new ExitError(status, hasPrinted ? "" : `the daemon ended with exit status ${status}`);
 }

@@ -27,7 +27,6 @@ interface DoctorOptions {
   readonly allNodes?: boolean;
 }
 
-/** `weft doctor`. */
 export function doctorCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .option(...allNodesOption)
@@ -61,12 +60,12 @@ async function report<Item extends Finding>(
   if (findings.some(({ Level }) => Level === "problem")) throw new ExitError(1);
 }
 
-/** Returns the problems first, and then the warnings. */
+/** Sorts findings by severity, problems first. */
 export function worstFirst<Item extends Finding>(findings: readonly Item[]): readonly Item[] {
   return findings.toSorted((a, b) => levels.indexOf(a.Level) - levels.indexOf(b.Level));
 }
 
-/** Puts the nodes' findings together. What several nodes have found is listed once. */
+/** Merges the findings of all nodes, combining duplicates into one row. */
 export function clusterFindings(lists: readonly NodeList<Finding>[]): readonly OnNode<Finding>[] {
   const Advice = "see weft node ls, and run weft doctor on that node";
   const all = lists.map(({ Node, Items, Failure }): NodeList<Finding> => {
@@ -96,7 +95,7 @@ export function clusterFindings(lists: readonly NodeList<Finding>[]): readonly O
   }));
 }
 
-/** In the table, the advice would make all lines too long for a terminal. */
+/** Advice is printed below the table, because it would make the rows too wide for a terminal. */
 function adviceLines(findings: readonly Finding[]): readonly Line[] {
   const texts = new Set(
     findings.filter(({ Advice }) => Advice !== "").map(({ Check, Advice }) => `${Check}: ${Advice}`),
@@ -104,7 +103,7 @@ function adviceLines(findings: readonly Finding[]): readonly Line[] {
   return texts.size === 0 ? [] : ["", "What to do:", ...texts].map((text) => ({ text }));
 }
 
-/** Asks the daemon. Examines the host itself if no daemon answers, because the host may be why it does not start. */
+/** Falls back to local checks if the daemon is down, since a host problem may be the cause. */
 async function findingsOf(context: CliContext): Promise<readonly Finding[]> {
   try {
     return await context.client.doctor();

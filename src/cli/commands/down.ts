@@ -18,7 +18,6 @@ interface DownOptions extends FolderOptions {
   readonly netns?: string;
 }
 
-/** `weft down`. */
 export function downCommand(command: Command, context: CliContext): void {
   addFolderOptions(markLocalOnly(command, context))
     .option("--purge", "Remove all containers, networks, images and other weft data, except named volumes")
@@ -46,7 +45,7 @@ interface RunningDaemon {
   readonly folders: Folders;
 }
 
-/** Throws if the daemon is in another container, where its process id and its folders mean something else. */
+/** Throws if the daemon runs in another container, since its PID and paths would be wrong here. */
 async function runningDaemon(context: CliContext): Promise<RunningDaemon | undefined> {
   try {
     const { Pid, RootDir, RunDir } = await context.client.info();
@@ -72,7 +71,7 @@ async function purge(
   if (daemon === undefined) refuseUnclearFolders(options, context);
   else {
     const { networkLossWarnings, refuseOtherFiles } = await import("../../daemon/index.ts");
-    refuseOtherFiles(folders); // Before the daemon is stopped.
+    refuseOtherFiles(folders); // before stopping the daemon
     const { client } = context;
     await context.printWarnings(await networkLossWarnings(await client.engines(), await client.containers()));
   }
@@ -106,8 +105,8 @@ async function confirm(warning: string, context: CliContext): Promise<void> {
 }
 
 /**
- * Without a running daemon, weft does not know which directories belong to the socket. The user must name both, or use
- * the default socket and the default directories.
+ * Without a running daemon, there is no way to tell which directories belong to the socket. Require either
+ * both --root and --run, or the defaults for everything.
  */
 function refuseUnclearFolders({ root, run }: DownOptions, { socketPath: socket }: CliContext): void {
   const isNamed = root !== undefined && run !== undefined;
@@ -116,12 +115,11 @@ function refuseUnclearFolders({ root, run }: DownOptions, { socketPath: socket }
   throw new ExitError(1, `no daemon runs at ${socket}: name the directories to purge with --root and --run`);
 }
 
-/** How long a daemon may take to stop, ms. After SIGPWR, it waits for the commands too. */
+/** How long the daemon may take to stop. With SIGPWR, it also waits for containers to exit. */
 const daemonEndTimeoutsMs = { SIGTERM: 30_000, SIGPWR: 90_000 };
-/** How often to check whether the daemon has ended, ms. */
 const daemonEndCheckMs = 20;
 
-/** Stops a daemon and polls until it has ended. Node reports the end only of child processes. */
+/** Signals the daemon and polls until it exits, since Node can only wait on child processes. */
 async function stopDaemon(pid: number, signal: "SIGTERM" | "SIGPWR" = "SIGTERM"): Promise<void> {
   const daemonEndTimeoutMs = daemonEndTimeoutsMs[signal];
   process.kill(pid, signal);
@@ -138,10 +136,11 @@ async function stopDaemon(pid: number, signal: "SIGTERM" | "SIGPWR" = "SIGTERM")
 function isRunning(pid: number): boolean {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-    // The state follows the program's name, which may contain parentheses. Z is a zombie (proc_pid_stat(5)).
+    // The state field follows the process name, which may contain parentheses. Z means zombie
+    // (proc_pid_stat(5)).
     return stat.charAt(stat.lastIndexOf(")") + 2) !== "Z";
   } catch {
-    return false; // The file goes away with the process.
+    return false; // the process no longer exists
   }
 }
 

@@ -18,7 +18,7 @@ const listing: Listing<DriftItem> = {
   shown: ["Drift", "Object", "UsedBy", "Difference"],
 };
 
-/** Says what differs in a changed object, such as `mtu is 1400, not 1500`. Only names fields with long values. */
+/** Summarizes the changed fields, such as `mtu is 1400, not 1500`. Long values are omitted. */
 function differenceText({ Expected, Found }: DriftItem): string {
   const wanted = Object.entries(Expected ?? {}).map(
     ([field, value]) => [field, JSON.stringify(value)] as const,
@@ -39,7 +39,6 @@ interface DriftOptions {
   readonly format?: string;
 }
 
-/** `weft drift`. */
 export function driftCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .option("--repair", "Repair the differences")

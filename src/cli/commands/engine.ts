@@ -10,7 +10,6 @@ import {
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 
-/** `weft engine …`. */
 export function engineCommand(command: Command, context: CliContext): void {
   const report = async ({ Changes, Warnings }: EngineChanges) => {
     await context.print(Changes.map((line) => `${line}\n`).join(""));

@@ -12,7 +12,6 @@ interface EventsOptions {
   readonly format?: string;
 }
 
-/** `weft events`. */
 export function eventsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
     .option("--since <time>", "Start with earlier events: a time such as 10m, or an event's ID")
@@ -33,10 +32,7 @@ export function eventsCommand(command: Command, context: CliContext): void {
 export const timeFormats = `
 A time is a duration before now (10m, 1h30m), RFC 3339, or seconds since 1970.`;
 
-/**
- * Formats an event as Docker does: time, type, action, id, and attributes in parentheses. An event of the host has no id,
- * and its name says what happened.
- */
+/** Formats an event like `docker events`. Host events have no ID, so their name is shown instead. */
 function eventLine({ Time, Type, Action, Actor: { Id, Name, Attributes } }: Event): string {
   const words = Object.entries({ ...Attributes, ...(Id !== "" && Name !== "" && { name: Name }) });
   const attributes = words.map(([key, value]) => `${key}=${value}`).sort();

@@ -10,7 +10,6 @@ import { processOptions } from "../options/container-options.ts";
 import { addFieldOptions, type FieldsOf } from "../weft-command.ts";
 import { withContainerOrAnyTask } from "./own-task.ts";
 
-/** `weft exec`. */
 export function execCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", processOptions)
     .usage("[options] CONTAINER COMMAND [ARG…]")
@@ -29,7 +28,6 @@ export function execCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** `weft service exec`. */
 export function serviceExecCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", processOptions)
     .description("Run a command in a task on any node")
@@ -58,13 +56,13 @@ async function execInContainer(
   await runInForeground(context, { NetworkMode: `container:${container}`, AutoRemove: true, Command });
 }
 
-/** Has the daemon at the other end of a channel run a program, and closes the channel. Throws as followProcess() does. */
+/** Execs a process over a channel, then closes the channel. Throws like `followProcess`. */
 function execByChannel(context: CliContext, channel: Channel, program: ForegroundProgram): Promise<void> {
   const exec = (Size: TerminalSize) => channel.exec({ Program: program.request, Size });
   return execInForeground(context, program, exec).finally(() => channel.close());
 }
 
-/** Connects the process that `exec` starts to the standard streams. Throws as followProcess() does. */
+/** Connects the process started by `exec` to the CLI's stdio. Throws like `followProcess`. */
 export async function execInForeground(
   context: CliContext,
   { request, input }: ForegroundProgram,
@@ -112,17 +110,17 @@ program gets SIGHUP, and SIGKILL two seconds later.
 
 ${exitStatuses}`;
 
-/** The values of the options in {@link processOptions}. */
+/** Parsed values of {@link processOptions}. */
 export type ProcessValues = FieldsOf<typeof processOptions>;
 
-/** An additional program to run in a container, with the standard streams of this process. */
+/** A process to exec in a container, attached to the CLI's stdio. */
 export interface ForegroundProgram {
   readonly request: ExecCreateInput;
-  /** True if the program gets this process's standard input. */
+  /** Whether to forward stdin. */
   readonly input: boolean;
 }
 
-/** Returns the program that a command line asks for. Throws ExitError if `-it` has no terminal. */
+/** Builds an exec request from CLI arguments. Throws ExitError if `-it` is used without a terminal. */
 export async function foregroundProgram(
   context: CliContext,
   args: readonly string[],

@@ -17,7 +17,6 @@ interface FlowsOptions {
   readonly format?: string;
 }
 
-/** `weft flows`. */
 export function flowsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
     .option("-f, --follow", "Go on with new connections and their bytes")
@@ -44,7 +43,7 @@ export function flowsCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Prints a warning if a report says that flows are missing. */
+/** Prints a warning if the report indicates dropped or missing flows. */
 export async function warnOfMissingFlows(context: CliContext, report: FlowReport): Promise<void> {
   if (report.Type === "missing")
     await context.printWarnings([`flows of ${report.Node} are missing: ${report.Reason}`]);
@@ -55,10 +54,10 @@ export async function warnOfMissingFlows(context: CliContext, report: FlowReport
 }
 
 const header = ["TIME", "FROM", "TO", "PORT", "VERDICT", "COUNT", "BYTES", "POLICY"];
-/** The widths of the columns while the rows come one by one. */
+/** Fixed column widths for streaming output. */
 const widths = [8, 22, 22, 9, 7, 5, 8];
 
-/** Returns flows as a table. */
+/** Formats flows as a table, sorted by source, destination and port. */
 export function flowTable(flows: readonly Flow[]): string {
   const rows = flows
     .map(cellsOf)

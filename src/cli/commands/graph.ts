@@ -6,7 +6,7 @@ import { ExitError } from "../failures.ts";
 interface GraphOptions {
   readonly format: "dot" | "mermaid";
   readonly by: "network" | "node";
-  /** In ms. */
+  /** How long to watch flows, in ms. */
   readonly for?: number;
 }
 
@@ -17,7 +17,6 @@ Examples:
   weft graph | dot -Tsvg > map.svg
   weft graph --format mermaid --by node`;
 
-/** `weft graph`. */
 export function graphCommand(command: Command, context: CliContext): void {
   command
     .addOption(
@@ -34,7 +33,7 @@ export function graphCommand(command: Command, context: CliContext): void {
     .addHelpText("after", help)
     .action(async ({ format, by, for: ms = 3000 }: GraphOptions) => {
       await context.client.ping();
-      const { FabricWatch, graphText } = await import("../../ui/index.ts"); // other commands start sooner without it
+      const { FabricWatch, graphText } = await import("../../ui/index.ts"); // lazy, to keep CLI startup fast
       const done = new AbortController();
       const watch = new FabricWatch(
         { daemon: () => context.clientOptions, clock: systemClock, random: systemRandom },
@@ -53,7 +52,7 @@ export function graphCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** The kernel forgets a connection two minutes after its end, so a longer watch would show no more. */
+/** Conntrack forgets a closed connection after two minutes, so watching longer would add nothing. */
 function parseWatchTime(text: string): number {
   const ms = parseDuration(text) ?? -1;
   if (ms < 0 || ms > 120_000)

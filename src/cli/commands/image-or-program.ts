@@ -1,4 +1,5 @@
-// The first word of `weft run` and `weft service create` is an image, unless --rootfs says that it is a program. weft never guesses.
+// The first argument of `weft run` and `weft service create` is always an image, or an executable if --rootfs
+// is set.
 
 import { delimiter, resolve } from "node:path";
 import type { Command } from "commander";
@@ -7,25 +8,25 @@ import type { CliEnvironment } from "../context.ts";
 import { shellWord } from "../options/shell-words.ts";
 import { commandPath } from "../weft-command.ts";
 
-/** Splits the words after the options into an image and its command. */
+/** Splits positional arguments into an image and a command. */
 export function imageAndCommand(words: readonly string[], rootfs: string | undefined) {
   const [Image, ...Args] = words;
   return rootfs === undefined && Image !== undefined ? { Image, Args } : { Args: [...words] };
 }
 
-/** Returns the path of the host's program that a word names. Undefined if there is none, or if the daemon's host is another one. */
+/** Resolves a name to a host executable. Returns undefined if not found or if the daemon is remote. */
 export async function hostProgram(
   word: string,
   { env, cwd, isRemote }: CliEnvironment,
 ): Promise<string | undefined> {
   if (isRemote) return undefined;
-  const { findExecutable } = await import("../../runtime/index.ts"); // other commands start sooner without it
+  const { findExecutable } = await import("../../runtime/index.ts"); // lazy, to keep CLI startup fast
   return word.includes("/")
     ? findExecutable(resolve(cwd(), word), ["/"])
     : findExecutable(word, (env.PATH ?? "").split(delimiter));
 }
 
-/** Returns a message about an image. If its name is a program of the host, the message shows the user's line with `--rootfs /`. */
+/** Formats an image error, suggesting `--rootfs /` if the image name matches a host executable. */
 export async function withRootfsAdvice(
   problem: unknown,
   command: Command,

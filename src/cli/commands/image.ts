@@ -20,7 +20,6 @@ import { Progress } from "../text/progress.ts";
 import { addFormatOption } from "../text/template.ts";
 import { printObjects } from "./inspect.ts";
 
-/** `weft image …`. */
 export function imageCommand(command: Command, context: CliContext): void {
   pullCommand(command.command("pull"), context);
   listCommand(command.command("ls").alias("list"), context);
@@ -32,7 +31,7 @@ export function imageCommand(command: Command, context: CliContext): void {
   pruneCommand(command.command("prune"), context);
 }
 
-/** Lets the daemon pull an image with the user's login, and shows the progress. Returns the image's id. Throws IMAGE_UNAVAILABLE. */
+/** Pulls an image with the user's credentials and returns its ID. Throws IMAGE_UNAVAILABLE. */
 export async function pull(
   { client, environment }: CliContext,
   Name: string,
@@ -40,7 +39,7 @@ export async function pull(
 ): Promise<string> {
   const AuthConfig = findLogin(parseImageName(Name), environment.env);
   const progress = new Progress(environment);
-  const showsBytes = environment.terminals().stderr; // a log would get a line for each number
+  const showsBytes = environment.terminals().stderr; // byte counts would flood a log file
   for await (const { Step, Bytes, Id, Error: failure } of client.pullImage({ Name, AuthConfig, IfMissing })) {
     if (failure !== undefined) throw new WeftError("IMAGE_UNAVAILABLE", failure);
     if (Id !== undefined) return Id;
@@ -63,7 +62,7 @@ function pullCommand(command: Command, context: CliContext): void {
     );
 }
 
-/** A line of a list: an image with one of its tags. */
+/** A table row: one per image tag. */
 type Row = Image & { readonly Repository: string; readonly Tag: string };
 
 const listing: Listing<Row> = {
@@ -152,7 +151,10 @@ function loadCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Calls `use` with a path at which the daemon finds an archive. skopeo reads an archive several times, so standard input becomes a file. */
+/**
+ * Calls `use` with an archive path that the daemon can read. stdin is spooled to a file, because skopeo reads
+ * the archive more than once.
+ */
 async function withArchive<T>(
   { environment, daemon }: CliContext,
   file: string,

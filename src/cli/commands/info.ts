@@ -4,7 +4,6 @@ import type { CliContext } from "../context.ts";
 import { fieldLines } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 
-/** `weft info`. */
 export function infoCommand(command: Command, context: CliContext): void {
   addFormatOption(command).action(async ({ format }: { readonly format?: string }) => {
     const render = objectRenderer(format, (info: object) => fieldLines("Daemon", info));
@@ -12,12 +11,11 @@ export function infoCommand(command: Command, context: CliContext): void {
   });
 }
 
-/** `weft metrics`. */
 export function metricsCommand(command: Command, context: CliContext): void {
   command.action(async () => context.print(await context.client.metrics()));
 }
 
-/** `weft version`. It prints the version of the command line also if no daemon answers. */
+/** `weft version` prints the client version even if the daemon is unreachable. */
 export function versionCommand(command: Command, context: CliContext): void {
   addFormatOption(command).action(async ({ format }: { readonly format?: string }) => {
     const render = objectRenderer(format, (versions: object) =>

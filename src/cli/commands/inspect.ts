@@ -6,7 +6,7 @@ import { ExitError } from "../failures.ts";
 import { idText } from "../text/listing.ts";
 import { addFormatOption, parseTemplate, renderTemplate } from "../text/template.ts";
 
-/** How to find each kind of object. If several objects have a name, the first kind wins. */
+/** Lookup function per object type. If a name is ambiguous, the first type listed wins. */
 const finders = {
   container: ({ client }, name) => client.container(name),
   network: ({ client }, name) => client.network(name),
@@ -24,7 +24,6 @@ interface InspectOptions {
   readonly type?: keyof typeof finders;
 }
 
-/** `weft inspect`. */
 export function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .argument("<name...>", "Names or IDs of sandboxes, networks, images or other objects")
@@ -57,13 +56,13 @@ async function findAny(context: CliContext, name: string): Promise<unknown> {
           1,
           `no such sandbox, network, image or volume: ${name}; only managers know services, nodes and tasks, and ${error.message}`,
         );
-      if (!error.code.endsWith("_NOT_FOUND") && find !== finders.image) throw error; // many names cannot be an image's
+      if (!error.code.endsWith("_NOT_FOUND") && find !== finders.image) throw error; // may be an invalid image name
     }
   }
   throw new ExitError(1, `no such object: ${name}`);
 }
 
-/** Finds a task by its name or id. A slot, such as `web.1`, stands for its newest task. */
+/** Finds a task by name or ID. A slot name such as `web.1` resolves to its newest task. */
 async function findTask({ client }: CliContext, name: string): Promise<Task> {
   const tasks = await client.clusterTasks();
   const task = tasks.find(({ Id, Name, Service, Slot }) =>
@@ -74,8 +73,8 @@ async function findTask({ client }: CliContext, name: string): Promise<Task> {
 }
 
 /**
- * Prints the objects that `find` returns for the names, and then its errors. Throws ExitError 1 if there was an error,
- * and UsageError for an invalid format.
+ * Looks up each name and prints the results, followed by any errors. Throws ExitError(1) if a lookup failed,
+ * or UsageError for an invalid format.
  */
 export async function printObjects(
   context: CliContext,
@@ -98,7 +97,7 @@ export async function printObjects(
   if (errors.length > 0) throw new ExitError(1);
 }
 
-/** Returns a function that prints a JSON array, or each object with the template `format`. */
+/** Returns a renderer that outputs a JSON array, or applies the `format` template to each object. */
 function objectsRenderer(format = ""): (objects: readonly unknown[]) => string {
   if (format === "") return (objects) => `${JSON.stringify(objects, null, 4)}\n`;
   if (format === "json") return (objects) => `${JSON.stringify(objects)}\n`;

@@ -22,11 +22,11 @@ import { addFieldOptions, count, splitAtEquals } from "../weft-command.ts";
 import { execInForeground, foregroundProgram, type ProcessValues } from "./exec.ts";
 import { addUiOptions, showUi, type UiOptions } from "./ui.ts";
 
-/** `weft lab`: hosts in containers on this machine, each with a weft daemon of its own. */
+/** `weft lab` simulates a cluster on this machine, with each node's daemon in its own container. */
 export function labCommand(command: Command, context: CliContext): void {
   command.addHelpText("after", examples).hook("preAction", () => {
     requireLinux(command);
-    context.daemon.host = localHost; // a lab is on this machine, whatever the context is
+    context.daemon.host = localHost; // the lab is always local, regardless of context
   });
   const add = (name: string, description: string) => command.command(name).description(description);
   upCommand(add("up", "Create a lab whose nodes are a cluster"), context);
@@ -91,7 +91,7 @@ function folderOf({ environment }: CliContext): string {
 }
 
 async function openLab(context: CliContext): Promise<Lab> {
-  const { Lab } = await import("../../lab/index.ts"); // most commands start sooner without it
+  const { Lab } = await import("../../lab/index.ts"); // lazy, to keep CLI startup fast
   return new Lab(folderOf(context));
 }
 
@@ -172,7 +172,7 @@ function uiCommand(command: Command, context: CliContext): void {
 }
 
 function execCommand(command: Command, context: CliContext): void {
-  const { Privileged: _, ...options } = processOptions; // commands on a node have all privileges anyway
+  const { Privileged: _, ...options } = processOptions; // lab nodes are always privileged
   addFieldOptions(command, context.environment, "Options:", options)
     .usage("[options] NODE COMMAND [ARG…]")
     .argument("<node>", "Name of the node")

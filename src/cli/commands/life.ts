@@ -2,7 +2,6 @@ import { type Command, Option } from "commander";
 import type { CliContext } from "../context.ts";
 import { addFieldOptions, count, markPlannable, renamed } from "../weft-command.ts";
 
-/** `weft start`. */
 export function startCommand(command: Command, context: CliContext): void {
   changeEach(command, context, (container) => context.client.startContainer(container));
 }
@@ -11,14 +10,12 @@ interface TimeOptions {
   readonly time?: number;
 }
 
-/** `weft stop`. */
 export function stopCommand(command: Command, context: CliContext): void {
   changeEach(addTimeOption(command, context), context, (container, { time }: TimeOptions) =>
     context.client.stopContainer(container, { timeout: time }),
   );
 }
 
-/** `weft restart`. */
 export function restartCommand(command: Command, context: CliContext): void {
   changeEach(addTimeOption(command, context), context, (container, { time }: TimeOptions) =>
     context.client.restartContainer(container, { timeout: time }),
@@ -34,7 +31,6 @@ function addTimeOption(command: Command, { environment }: CliContext): Command {
   return addFieldOptions(command, environment, "Options:", { time: [time, renamed("--timeout", time)] });
 }
 
-/** `weft kill`. */
 export function killCommand(command: Command, context: CliContext): void {
   command.option("-s, --signal <signal>", "Signal to send (default: SIGKILL)");
   changeEach(command, context, (container, { signal = "SIGKILL" }: { readonly signal?: string }) =>
@@ -42,16 +38,14 @@ export function killCommand(command: Command, context: CliContext): void {
   );
 }
 
-/** `weft rm` and `weft sandbox rm`. */
 export function rmCommand(command: Command, context: CliContext): void {
   command.option("-f, --force", "Kill and remove running sandboxes too");
-  command.addOption(new Option("-v, --volumes").hideHelp()); // Docker's scripts ask for what weft does anyway
+  command.addOption(new Option("-v, --volumes").hideHelp()); // no-op for Docker compatibility
   changeEach(command, context, (container, { force = false }: { readonly force?: boolean }) =>
     context.client.removeContainer(container, { force }),
   );
 }
 
-/** `weft wait`. */
 export function waitCommand(command: Command, context: CliContext): void {
   command.argument("<container...>", "Names or IDs").action(async (names: readonly string[]) => {
     await context.forEach(names, async (name) => {
@@ -61,7 +55,7 @@ export function waitCommand(command: Command, context: CliContext): void {
   });
 }
 
-/** Makes `command` call `change` for each sandbox that the user names, and print the names of the changed ones. */
+/** Sets the action to apply `change` to each container argument, printing its name on success. */
 function changeEach<Options>(
   command: Command,
   context: CliContext,

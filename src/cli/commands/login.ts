@@ -10,7 +10,6 @@ interface LoginOptions {
   readonly passwordStdin?: boolean;
 }
 
-/** `weft login`. */
 export function loginCommand(command: Command, context: CliContext): void {
   command
     .argument("[registry]", "Host, perhaps with a port (default: Docker Hub)")
@@ -36,7 +35,6 @@ export function loginCommand(command: Command, context: CliContext): void {
     );
 }
 
-/** `weft logout`. */
 export function logoutCommand(command: Command, context: CliContext): void {
   command
     .argument("[registry]", "Host, perhaps with a port (default: Docker Hub)")

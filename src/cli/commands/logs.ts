@@ -8,7 +8,7 @@ import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
 import { withContainerOrAnyTask } from "./own-task.ts";
 
-/** The options of commands that print output. */
+/** Options shared by the `logs` commands. */
 export interface LogsOptions {
   readonly follow?: boolean;
   readonly tail?: number | "all";
@@ -17,7 +17,6 @@ export interface LogsOptions {
   readonly until?: string;
 }
 
-/** `weft logs`. */
 export function logsCommand(command: Command, context: CliContext): void {
   command
     .argument("<container>", "Name or ID; on a manager, also of a task on any node")
@@ -49,7 +48,7 @@ async function printLogs(context: CliContext, name: string, options: LogsOptions
   const { stdout, stderr } = context.environment;
   const { follow = false, tail = "all", timestamps = false, since, until } = options;
   const output = context.client.logs(name, { follow, tail: tail === "all" ? undefined : tail, since, until });
-  /** Whether the last text of each stream had no line break, so that the next text continues the line. */
+  /** Tracks which streams are mid-line, so that continuations don't get a timestamp. */
   const isPartial = { stdout: false, stderr: false };
   for await (const { time, stream, text } of logLinesOf(output)) {
     const target = stream === "stderr" ? stderr : stdout;
@@ -59,7 +58,7 @@ async function printLogs(context: CliContext, name: string, options: LogsOptions
   }
 }
 
-/** Asks the task's node, as `weft service logs --raw` does. */
+/** Fetches the logs from the task's node, like `weft service logs --raw`. */
 async function printLogsOfTask(
   { client, environment }: CliContext,
   name: string,
@@ -82,7 +81,7 @@ async function printLogsOfTask(
   }
 }
 
-/** Returns the name of the newest task in a slot such as `web.1`. The service's logs would mix all tasks that the slot has had. */
+/** Resolves a slot such as `web.1` to its newest task, to exclude the logs of earlier tasks. */
 async function newestTaskIn(client: WeftClient, name: string): Promise<string> {
   const [, service] = /^(.+)\.\d+$/.exec(name) ?? [];
   const tasks = service === undefined ? [] : await client.tasks(service);

@@ -28,7 +28,7 @@ import {
   words,
 } from "../weft-command.ts";
 
-/** The options of `weft network create` by the field of the API request that they set. */
+/** Options for `weft network create`, keyed by API request field. */
 const networkOptions = {
   Driver: text("-d, --driver <driver>", "Network driver (default: bridge)"),
   Scope: {
@@ -54,7 +54,6 @@ interface CreateOptions extends FieldsOf<typeof networkOptions>, IpamOptions {
   readonly ipamOpt?: Record<string, string>;
 }
 
-/** `weft network create`. */
 export function networkCreateCommand(command: Command, context: CliContext): void {
   addFieldOptions(markPlannable(command), context.environment, "Options:", networkOptions)
     .description("Create a network")
@@ -106,8 +105,8 @@ interface IpamOptions {
 type Config = { -readonly [K in keyof IpamConfig]: IpamConfig[K] };
 
 /**
- * Assigns each range, gateway and auxiliary address to the subnet that contains it. Throws UsageError, INVALID_PREFIX
- * and INVALID_ADDRESS.
+ * Assigns each range, gateway and auxiliary address to the subnet that contains it. Throws UsageError,
+ * INVALID_PREFIX and INVALID_ADDRESS.
  */
 function ipamConfigOf({
   subnet: subnets = [],
@@ -122,7 +121,7 @@ function ipamConfigOf({
     subnet: parsePrefix(text),
     config: { Subnet: text },
   }));
-  // An unspecified address asks for any free subnet, which overlaps no other.
+  // An unspecified address (0.0.0.0 or ::) requests any free subnet, so it can't overlap.
   const named = configs.map(({ subnet }) => subnet).filter((subnet) => !/^(0\.0\.0\.0|::)\//.test(subnet));
   if (named.some((subnet, at) => named.slice(0, at).some((former) => overlaps(former, subnet))))
     throw new UsageError("multiple overlapping subnet configuration is not supported");
@@ -152,7 +151,7 @@ function ipamConfigOf({
   return configs.map(({ config }) => config);
 }
 
-/** Whether the address is in the subnet, or is the link-local address of an IPv6 router. */
+/** Whether the address is a valid gateway: inside the subnet, or link-local for an IPv6 subnet. */
 function canHaveRouter(subnet: Prefix, address: IpAddress): boolean {
   return (
     contains(subnet, address) || (familyOf(subnet) === 6 && familyOf(address) === 6 && isLinkLocal(address))

@@ -16,7 +16,6 @@ import { addFieldOptions, collectFilters, type FieldsOf, markPlannable } from ".
 import { printObjects } from "./inspect.ts";
 import { networkCreateCommand } from "./network-create.ts";
 
-/** `weft network …`. */
 export function networkCommand(command: Command, context: CliContext): void {
   networkCreateCommand(command.command("create"), context);
   listCommand(command.command("ls").alias("list"), context);
@@ -57,7 +56,7 @@ function listCommand(command: Command, context: CliContext): void {
       const plain = listingRenderer(listing, options);
       const wide = listingRenderer({ ...listing, shown: [...listing.shown, "Exposed"] }, options);
       const networks = await context.client.networks({ filters: options.filter });
-      const render = networks.some(({ Exposed }) => Exposed) ? wide : plain; // other hosts keep Docker's columns
+      const render = networks.some(({ Exposed }) => Exposed) ? wide : plain; // default to Docker's columns
       await context.print(render(networks, context.environment.now()));
     });
 }

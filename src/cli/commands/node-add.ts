@@ -20,7 +20,6 @@ interface NodeAddOptions {
   readonly ignoreProblems?: boolean;
 }
 
-/** `weft node add`. */
 export function nodeAddCommand(command: Command, context: CliContext): void {
   command
     .description("Install weft on a host by ssh, start it, and let it join the cluster")

@@ -30,7 +30,6 @@ const help = `
 The round trip is that of the tunnel, and the MTU that between the hosts. A worker lists only its own probes.
 The exit status is 1 if there is a problem.`;
 
-/** `weft node ping`. */
 export function nodePingCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .description("Let all nodes probe each other")

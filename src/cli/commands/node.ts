@@ -27,7 +27,6 @@ import { nodeAddCommand } from "./node-add.ts";
 import { nodePingCommand } from "./node-ping.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
 
-/** `weft node …`. */
 export function nodeCommand(command: Command, context: CliContext): void {
   nodeAddCommand(command.command("add"), context);
   listCommand(command.command("ls").alias("list"), context);
@@ -105,7 +104,7 @@ function inspectCommand(command: Command, context: CliContext): void {
 
 const forceHelp = "End a relay also if other nodes may need it";
 
-/** The options of `weft node update` by the field of the API request that they set. */
+/** Options for `weft node update`, keyed by API request field. */
 const updateOptions = {
   Hostname: {
     flags: "--hostname <name>",
@@ -195,7 +194,7 @@ function removeCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Returns a warning for each service with tasks that cannot leave a node, because their data is there. */
+/** Returns a warning for each service whose tasks are pinned to the node by a local volume. */
 async function strandedServices(
   { client }: CliContext,
   node: string,

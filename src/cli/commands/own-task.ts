@@ -1,10 +1,10 @@
 import { type ErrorCode, isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 
-/** The end of a task's whole name: its slot, unless the service is global, and its short id. */
+/** Matches the suffix of a full task name: the slot (absent for global services) and the short ID. */
 const slotAndId = /(\.\d+)?\.[0-9a-f]{12}$/;
 
-/** With these errors, a daemon says that it knows no such task. */
+/** Error codes meaning that the daemon could not resolve a task. */
 export const noSuchTask: readonly ErrorCode[] = [
   "SERVICE_NOT_FOUND",
   "NOT_IN_CLUSTER",
@@ -12,10 +12,10 @@ export const noSuchTask: readonly ErrorCode[] = [
   "NO_QUORUM",
 ];
 
-/** A task's whole name, its slot, or its id. */
+/** Matches a full task name, a slot name or a task ID. */
 const taskReference = /\.\d+$|\.[0-9a-f]{12}$|^[0-9a-f]{12,64}$/;
 
-/** Like {@link withSandboxOrTask}, but calls `useTask` for a task that has no such sandbox here. That needs a manager. */
+/** Like {@link withSandboxOrTask}, but falls back to `useTask` for remote tasks. Requires a manager. */
 export async function withContainerOrAnyTask(
   context: CliContext,
   name: string,
@@ -25,7 +25,7 @@ export async function withContainerOrAnyTask(
   try {
     await withContainerOrTask(context, name, use);
   } catch (error) {
-    // The sandbox of a task that an engine runs has no output.
+    // NO_LOGS means that an external engine runs the task and holds its logs.
     const isElsewhere = isWeftError(error, "CONTAINER_NOT_FOUND") || isWeftError(error, "NO_LOGS");
     if (!isElsewhere || !taskReference.test(name)) throw error;
     await useTask().catch((ofTask: unknown) => {
@@ -35,8 +35,8 @@ export async function withContainerOrAnyTask(
 }
 
 /**
- * Calls `use` with a sandbox's name. If no sandbox has this name, it may mean a task that runs on this host: `web.1`, or `web` if the
- * service has one task here. Throws as `use` does.
+ * Calls `use` with a container name. If there is no such container, tries a local task instead: `web.1`, or
+ * `web` if the service has exactly one task on this host. Propagates errors from `use`.
  */
 export async function withContainerOrTask(
   context: CliContext,
@@ -50,14 +50,14 @@ export async function withContainerOrTask(
     const running = (await context.client.containers({})).map(({ Name }) => Name);
     const [task, second] = running.filter((one) => slotAndId.test(one) && shortNamesOf(one).includes(name));
     if (task === undefined || second !== undefined) throw error;
-    // The user may have expected all tasks of the service.
+    // The user may have expected this to cover all of the service's tasks.
     if (name === task.replace(slotAndId, ""))
       await context.printWarnings([`${name} is a service: weft uses only its task ${task}`]);
     await use(task);
   }
 }
 
-/** Returns the names of a task's service and of its slot. */
+/** Returns a task's service name and slot name, such as `web` and `web.1`. */
 function shortNamesOf(task: string): readonly string[] {
   return [task.replace(slotAndId, ""), task.replace(slotAndId, "$1")];
 }

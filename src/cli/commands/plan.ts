@@ -21,14 +21,13 @@ const listing: Listing<Plan["Steps"][number]> = {
   shown: ["Step", "Object", "Value"],
 };
 
-/** Runs a command line of weft. Calls `check` with its command before it acts. */
+/** Runs a weft command line, calling `check` on the parsed command before its action. */
 type Perform = (
   argv: readonly string[],
   context: CliContext,
   check: (command: Command) => void,
 ) => Promise<void>;
 
-/** `weft plan`. */
 export function planCommand(command: Command, context: CliContext, perform: Perform): void {
   addFormatOption(command)
     .usage("[options] COMMAND [ARG…]")
@@ -63,6 +62,7 @@ async function stepsOf(
         `cannot plan ${commandPath(command)}: only changes of networks and sandboxes can be planned${command.options.some(({ long }) => long === "--dry-run") ? ": use its --dry-run" : ""}`,
       );
   });
-  // Each request is planned against the present state, so a second name for the same thing repeats its steps.
+  // Deduplicate steps: each request is planned against the current state, so naming an object twice repeats
+  // them.
   return [...new Map(client.steps.map((step) => [JSON.stringify(step), step])).values()];
 }

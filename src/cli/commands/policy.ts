@@ -21,7 +21,6 @@ import { collect } from "../weft-command.ts";
 import { flowTable, warnOfMissingFlows } from "./flows.ts";
 import { printObjects } from "./inspect.ts";
 
-/** `weft policy …`. */
 export function policyCommand(command: Command, context: CliContext): void {
   applyCommand(command.command("apply"), context);
   addListingOptions(command.command("ls").alias("list"), "name, network or stack")
@@ -73,7 +72,7 @@ function applyCommand(command: Command, context: CliContext): void {
         if (file === undefined)
           throw new UsageError("name the file with the policies: weft policy apply -f FILE");
         const { environment, client } = context;
-        const { readPolicyFiles } = await import("../compose/index.ts"); // other commands start sooner without a parser of YAML
+        const { readPolicyFiles } = await import("../compose/index.ts"); // lazy, to keep the YAML parser out of CLI startup
         const read = async (name: string) =>
           name === "-"
             ? { name: "stdin", text: await readStream(environment.stdin) }
@@ -179,7 +178,7 @@ function suggestCommand(command: Command, context: CliContext): void {
       if (NoPolicy !== undefined)
         throw new WeftError("POLICY_REJECTED", `cannot suggest policies for network ${name}: ${NoPolicy}`);
       const flows = await watchFlows(context, name, ms);
-      const { suggestPolicies } = await import("../text/suggestion.ts"); // other commands start sooner without the schemas
+      const { suggestPolicies } = await import("../text/suggestion.ts"); // lazy, to keep zod out of CLI startup
       const { text, warnings } = suggestPolicies(
         { name, subnets: IPAM.Config.flatMap(({ Subnet }) => Subnet ?? []) },
         flows,
@@ -192,7 +191,7 @@ function suggestCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Returns one flow for each pair of ends and each port. */
+/** Collects flows for `ms`, deduplicated by source, destination, port and verdict. */
 async function watchFlows(context: CliContext, network: string, ms: number): Promise<readonly Flow[]> {
   const end = new AbortController();
   const stop = () => end.abort();
@@ -211,7 +210,7 @@ async function watchFlows(context: CliContext, network: string, ms: number): Pro
         );
       }
       if (report.Type !== "flow") await warnOfMissingFlows(context, report);
-      // A node's own programs need no rule.
+      // Traffic from local host processes needs no policy rule.
       else if (report.From.Kind !== "node" || report.From.Name !== report.Node)
         flows.set(
           JSON.stringify([report.From, report.To, report.Protocol, report.Port, report.Verdict]),

@@ -7,17 +7,16 @@ import { ForwardTarget } from "../foreground/forward-target.ts";
 import { addressOf, listenOn, placeOf } from "../foreground/local-server.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 
-/** One operand of `weft port-forward`. */
+/** A parsed `weft port-forward` argument. */
 interface Forward {
-  /** Undefined for the loopback of both families. */
+  /** Listen address. Undefined means both 127.0.0.1 and ::1. */
   readonly address: string | undefined;
-  /** 0 for any free port. */
+  /** 0 picks a free port. */
   readonly localPort: number;
   readonly target: string;
   readonly port: number;
 }
 
-/** `weft port-forward`. */
 export function portForwardCommand(command: Command, context: CliContext): void {
   command
     .usage("[ADDRESS:]LOCALPORT:TARGET:PORT…")
@@ -43,7 +42,7 @@ function parseForwards(words: readonly string[]): readonly Forward[] {
   return forwards;
 }
 
-/** Whether `one` takes an address and port that `other` needs. The kernel's refusal would look like another program's fault. */
+/** Whether two forwards conflict. Checked up front, since EADDRINUSE would suggest another process. */
 function blocks(one: Forward, other: Forward): boolean {
   if (one.localPort === 0 || one.localPort !== other.localPort) return false;
   const taken = localAddressesOf(one);
@@ -52,7 +51,7 @@ function blocks(one: Forward, other: Forward): boolean {
   );
 }
 
-/** An address of IPv6 has many spellings, so this returns the canonical one. A zone such as `%eth0` stays. */
+/** Returns the listen addresses in canonical form, preserving an IPv6 zone such as `%eth0`. */
 function localAddressesOf({ address }: Forward): readonly string[] {
   return address === undefined ? ["127.0.0.1", "::1"] : [address.replace(/^[^%]+/, parseAddress)];
 }
@@ -71,7 +70,7 @@ function parseForward(text: string): Forward {
   return { address: address === "localhost" ? undefined : address, localPort, target, port };
 }
 
-/** Forwards until a signal comes. If one of the forwards cannot begin, none stays. */
+/** Forwards ports until interrupted by a signal. If any forward fails to start, all are closed. */
 async function forwardPorts(context: CliContext, forwards: readonly Forward[]): Promise<void> {
   const targets = new Map<string, ForwardTarget>();
   const servers: Server[] = [];
@@ -116,7 +115,7 @@ async function forwardConnection(context: CliContext, socket: Socket, target: Fo
   }
 }
 
-/** Returns the servers of a forward. Throws ExitError, and leaves no server then. */
+/** Opens a forward's listeners. On failure, closes them and throws ExitError. */
 async function listen(forward: Forward, onConnection: (socket: Socket) => void): Promise<Server[]> {
   const { address, localPort } = forward;
   const listenAt = (host: string, port: number) =>
@@ -126,11 +125,12 @@ async function listen(forward: Forward, onConnection: (socket: Socket) => void):
   try {
     return [first, await listenAt("::1", addressOf(first).port)];
   } catch (error) {
-    // A machine may lack IPv6. But another program at ::1 would get the connections to `localhost`.
+    // Missing IPv6 is fine, but a port conflict is not: the other process would get connections to
+    // `localhost`.
     const cause = error instanceof Error ? error.cause : undefined;
     if (!(cause instanceof Error && "code" in cause && cause.code === "EADDRINUSE")) return [first];
     first.close();
-    if (localPort === 0) return listen(forward, onConnection); // the kernel's choice was free only for IPv4
+    if (localPort === 0) return listen(forward, onConnection); // the ephemeral port was only free on IPv4
     throw error;
   }
 }

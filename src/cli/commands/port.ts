@@ -2,7 +2,6 @@ import type { Command } from "commander";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 
-/** `weft port`. */
 export function portCommand(command: Command, context: CliContext): void {
   command
     .argument("<container>", "Name or ID")

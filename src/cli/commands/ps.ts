@@ -47,7 +47,6 @@ const filterKeys = "name, id, label, status, network, exited, publish, expose, b
 
 type PsOptions = ListingOptions & { readonly all?: boolean; readonly allNodes?: boolean };
 
-/** `weft ps`. */
 export function psCommand(command: Command, context: CliContext): void {
   command.option("-a, --all", "Include stopped sandboxes").option(...allNodesOption);
   addListingOptions(command, filterKeys).action(async (options: PsOptions) => {

@@ -25,7 +25,6 @@ type RunOptions = ContainerValues &
     readonly quiet?: boolean;
   };
 
-/** `weft run`. */
 export function runCommand(command: Command, context: CliContext): void {
   command
     .option("-d, --detach", "Run in the background and print the sandbox ID")
@@ -94,7 +93,7 @@ Examples:
 The exit status is the command's, or 125 if weft failed, 126 if the command cannot be
 executed, 127 if it was not found.`;
 
-/** Adds advice to the error for a program that the sandbox did not find. It may be on the user's PATH, which a sandbox does not inherit. */
+/** Adds a hint if the missing executable is on the user's PATH, which containers don't inherit. */
 async function withAdvice(
   error: WeftError,
   program: string,
@@ -102,7 +101,7 @@ async function withAdvice(
 ): Promise<WeftError> {
   const path = program.includes("/") ? undefined : await hostProgram(program, environment);
   if (path === undefined) return error;
-  // A sandbox has its own /tmp and /run.
+  // Containers have their own /tmp and /run.
   const advice = /^\/(tmp|run)\//.test(path)
     ? `the sandbox does not see your ${path}: mount it with -v ${path}:/usr/bin/${program}`
     : `it is on your PATH, but not on the sandbox's: run ${path}, or add -e PATH`;

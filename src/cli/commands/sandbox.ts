@@ -9,7 +9,6 @@ import { containerInspectCommand } from "./inspect.ts";
 import { rmCommand } from "./life.ts";
 import { sandboxListCommand } from "./ps.ts";
 
-/** `weft sandbox …`. */
 export function sandboxCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
   sandboxListCommand(

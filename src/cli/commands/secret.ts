@@ -19,7 +19,7 @@ import { addFormatOption } from "../text/template.ts";
 import { collectWords } from "../weft-command.ts";
 import { printObjects } from "./inspect.ts";
 
-/** Returns what configures `weft secret …` or `weft config …`. */
+/** Returns the setup function for `weft secret` or `weft config`. */
 export function secretCommand(kind: "secret" | "config"): (command: Command, context: CliContext) => void {
   return (command, context) => {
     const capitalised = kind === "secret" ? "Secret" : "Config";

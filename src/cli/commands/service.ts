@@ -30,7 +30,6 @@ import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-lo
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
 import { addWaitOptions, type Change, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
-/** `weft service …`. */
 export function serviceCommand(command: WeftCommand, context: CliContext): void {
   createCommand(command.command("create"), context);
   listCommand(command.command("ls").alias("list"), context);
@@ -74,7 +73,7 @@ function createCommand(command: Command, context: CliContext): void {
       try {
         const Registries = await registryAccess(context, [Image], given);
         const { Id, Version, Warnings } = await context.client.createService({ ...spec, Registries });
-        // A command that waits learns whether the nodes can pull the image.
+        // Only add hints with --detach. Otherwise, waiting will show whether the nodes can pull the image.
         const created =
           given.detach && Image && Warnings.length > 0 ? await context.client.service(Id) : undefined;
         const last = isUnresolved(created?.Spec.Container.Command.Image) ? Warnings.pop() : undefined;
@@ -103,7 +102,7 @@ A global service has one task on each node. A port with mode=host is open only o
 --hostname, --env and mounts can have {{.Service.Name}}, {{.Task.Slot}} and {{.Node.Hostname}}.
 Docker's --limit-memory, --limit-cpu, --limit-pids and --host work too.`;
 
-/** The columns of a list of services. */
+/** Table layout for service listings. */
 export const serviceListing: Listing<Service> = {
   columns: [
     { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },
@@ -219,7 +218,8 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
       if (rollback) return rollBack(context, name, given);
       const { Spec, Version } = await context.client.service(name);
       const spec = changedSpec(Spec, args, changes);
-      // Another host could name any registry in its answer, and would get the user's login there.
+      // Don't trust an image name from a remote daemon: it could name any registry to obtain the user's
+      // credentials for it.
       const isTrusted = !context.isRemote || given.Image !== undefined || given.withRegistryAuth === true;
       const Registries = await registryAccess(
         context,

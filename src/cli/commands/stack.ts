@@ -21,7 +21,6 @@ import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-lo
 import { addTaskListOptions, taskListing } from "./tasks.ts";
 import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
-/** `weft stack …`. */
 export function stackCommand(command: Command, context: CliContext): void {
   deployCommand(command.command("deploy").alias("up"), context);
   configCommand(command.command("config"), context);
@@ -101,13 +100,13 @@ function addProjectOptions(command: Command): Command {
     .option("--profile <name>", "Include the services of this profile", collect);
 }
 
-/** Reads Compose files, and prints what the user has to know about them. Throws ExitError 1 if they have a mistake. */
+/** Reads Compose files and prints warnings and errors. Throws ExitError(1) if there are errors. */
 async function translate(
   context: CliContext,
   stack: string | undefined,
   options: ProjectOptions,
 ): Promise<Translation> {
-  const { readComposeFiles } = await import("../compose/index.ts"); // other commands start sooner without a parser of YAML
+  const { readComposeFiles } = await import("../compose/index.ts"); // lazy, to keep the YAML parser out of CLI startup
   const translation = await readComposeFiles(stack, options, context.environment);
   await context.printWarnings(translation.warnings);
   for (const error of translation.errors) await context.printError(error);
@@ -173,14 +172,14 @@ function logsCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Throws ExitError 1 if the stack has no service. */
+/** Throws ExitError(1) if the stack has no services. */
 async function servicesOf({ client }: CliContext, stack: string): Promise<readonly Service[]> {
   const services = await client.services({ filters: { label: [`${stackLabel}=${stack}`] } });
-  if (services.length === 0) throw new ExitError(1, `nothing found in stack: ${stack}`); // Docker's words
+  if (services.length === 0) throw new ExitError(1, `nothing found in stack: ${stack}`); // as in Docker
   return services;
 }
 
-/** Prints the items of a stack that pass the user's filters. */
+/** Prints the stack's services or tasks that match the user's filters. */
 async function printParts<Item>(
   context: CliContext,
   stack: string,
@@ -201,7 +200,7 @@ function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Remove stacks with their services, networks, secrets and configs; volumes stay")
     .argument("<stack...>", "Names")
-    .addOption(new Option("-d, --detach").hideHelp()) // Docker's users write --detach=false, which is what weft does
+    .addOption(new Option("-d, --detach").hideHelp()) // accepts --detach=false for Docker compatibility
     .action((names: readonly string[], { detach }: WaitOptions) => {
       if (detach === true)
         throw new UsageError(

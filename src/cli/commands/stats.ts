@@ -14,7 +14,7 @@ import {
   withNodeColumn,
 } from "./all-nodes.ts";
 
-/** A container's counters, with what has changed per second since the sample before. */
+/** A container's counters, plus per-second rates since the previous sample. */
 interface Usage extends ContainerStats {
   readonly CpuPercent: number | undefined;
   readonly RxBytesPerSecond: number | undefined;
@@ -26,7 +26,7 @@ const known = (value: number | undefined, text: (value: number) => string) =>
 const bytes = (...values: readonly (number | undefined)[]) =>
   values.map((value) => known(value && Math.round(value), byteSizeText)).join(" / ");
 
-/** The names of the columns are those of `docker stats`, which has no rate. */
+/** Column names match `docker stats`, except for the added `NetRate`. */
 const listing: Listing<Usage> = {
   columns: [
     { name: "Name", header: "NAME", value: ({ Name }) => Name },
@@ -47,9 +47,8 @@ const listing: Listing<Usage> = {
   shown: ["Name", "CPUPerc", "MemUsage", "NetRate", "NetIO", "PIDs"],
 };
 
-/** The time between two samples, in ms. */
 const sampleMs = 1000;
-/** Moves the cursor to the top, and erases the screen (ECMA-48 §8.3.21 and §8.3.39). */
+/** Moves the cursor home and clears the screen (ECMA-48 §8.3.21 and §8.3.39). */
 const clearScreen = "\u001b[H\u001b[2J";
 
 interface StatsOptions {
@@ -58,7 +57,6 @@ interface StatsOptions {
   readonly format?: string;
 }
 
-/** `weft stats`. */
 export function statsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
     .argument("[container...]", "Names of containers or services (default: all that run)")
@@ -94,12 +92,12 @@ export function statsCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** A task's name begins with that of its service. */
+/** Matches a container by its own name or, for a task, by its service name prefix. */
 function isCalled(container: string, name: string): boolean {
   return container === name || container.startsWith(`${name}.`);
 }
 
-/** Adds the rates to the later of two samples. A container that has started or restarted between them has none. */
+/** Computes rates from two samples. Containers that started or restarted in between have no rates. */
 export function withRates(
   before: readonly OnNode<ContainerStats>[],
   after: readonly OnNode<ContainerStats>[],

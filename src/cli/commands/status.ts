@@ -12,7 +12,7 @@ import { itemsOf, type OnNode } from "./all-nodes.ts";
 import { clusterFindings, worstFirst } from "./doctor.ts";
 import { portsText } from "./tasks.ts";
 
-/** What `weft status` shows. `Scope` says whether it is about the whole cluster. */
+/** The data shown by `weft status`. `Scope` indicates whether it covers the whole cluster. */
 interface Status {
   readonly Scope: "cluster" | "node" | "host";
   readonly Problems: readonly OnNode<Finding>[];
@@ -22,10 +22,9 @@ interface Status {
   readonly Services: readonly Service[];
 }
 
-/** A table has no more rows, so that the status fits a screen. */
+/** Row limit per table, so that the output fits on one screen. */
 const mostRows = 12;
 
-/** `weft status`. */
 export function statusCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .addHelpText("after", "\nOn a manager, it checks all nodes. The exit status is 1 if there is a problem.")
@@ -43,9 +42,9 @@ async function readStatus({ client }: CliContext): Promise<Status> {
     worstFirst(findings.filter(({ Level }) => Level === "problem" || Level === "warning"));
   const Networks = (await client.networks()).filter(({ Driver }) => Driver !== "host" && Driver !== "null");
   try {
-    await client.nodes(); // fails at once unless this host is a manager
+    await client.nodes(); // fails fast unless this host is a manager
     const [findings, engines] = await Promise.all([client.clusterDoctor(), client.clusterEngines()]);
-    const [Nodes, Services] = await Promise.all([client.nodes(), client.services()]); // the checks have renewed the nodes' messages
+    const [Nodes, Services] = await Promise.all([client.nodes(), client.services()]); // the checks have refreshed node messages
     return {
       Scope: "cluster",
       Problems: problemsIn(clusterFindings(findings)),
@@ -132,7 +131,7 @@ function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: St
 
 function problemLines(problems: Status["Problems"], nodes: readonly Node[]): readonly Line[] {
   if (problems.length === 0) return [{ text: "No problems found.", level: "ok" }];
-  // A worker may lie, so what only workers say about the cluster is shown with their names.
+  // Workers are untrusted, so cluster findings reported only by workers are attributed to them by name.
   const isWorker = (name: string) =>
     nodes.some(({ Role, Hostname }) => Role === "worker" && `${name}.`.startsWith(`${Hostname}.`));
   const lines = problems

@@ -1,4 +1,4 @@
-import { promises as files } from "node:fs"; // loads at its first use, unlike node:fs/promises
+import { promises as files } from "node:fs"; // lazily loaded, unlike node:fs/promises
 import { resolve } from "node:path";
 import { type Command, Option } from "commander";
 import {
@@ -13,7 +13,6 @@ import { markLocalOnly } from "../contexts/local-only.ts";
 import { addFolderOptions, type FolderOptions, foldersOf } from "../options/daemon-options.ts";
 import { fieldLines } from "../text/printable.ts";
 
-/** `weft store …`. */
 export function storeCommand(command: Command, context: CliContext): void {
   backupCommand(
     command.command("backup").description("Back up the store of the running daemon"),
@@ -39,7 +38,7 @@ export function backupCommand(
     });
 }
 
-/** Replaces a file when all `chunks` are on disk. On an error, the old file stays. Only the owner can read the new one. */
+/** Atomically replaces a file with `chunks`, using mode 0600. On error, the old file is untouched. */
 async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const partial = `${path}.part-${process.pid}`;
   const file = await files.open(partial, "wx", 0o600);

@@ -1,14 +1,13 @@
-// What `weft service logs` and `weft stack logs` share.
+// Shared by `weft service logs` and `weft stack logs`.
 import type { Command } from "commander";
 import { type CliContext, write } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { taskOutputLine } from "../text/task-output.ts";
 import { addLogOptions, type LogsOptions } from "./logs.ts";
 
-/** The values of the options that {@link addTaskLogOptions} adds. */
+/** Parsed options from {@link addTaskLogOptions}. */
 export type TaskLogOptions = LogsOptions & { readonly raw?: boolean };
 
-/** Adds the options of a command that prints the output of tasks. */
 export function addTaskLogOptions(command: Command): Command {
   command
     .option("-f, --follow", "Continue with new output, also of new tasks")
@@ -16,7 +15,7 @@ export function addTaskLogOptions(command: Command): Command {
   return addLogOptions(command);
 }
 
-/** Prints the lines of several services as they come. Prints the error of a service at once, and throws ExitError 1 at the end then. */
+/** Interleaves the logs of several services. Prints errors as they occur, then throws ExitError(1). */
 export async function printTaskLogs(
   context: CliContext,
   services: readonly string[],

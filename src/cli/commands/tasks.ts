@@ -1,4 +1,4 @@
-// What `weft service ps`, `weft stack ps` and `weft node ps` share.
+// Shared by `weft service ps`, `weft stack ps` and `weft node ps`.
 
 import type { Command } from "commander";
 import type { ServicePort, Task } from "../../api/index.ts";
@@ -6,7 +6,7 @@ import { hasEnded } from "../../api/status/index.ts";
 import { durationText, selectorPrefix } from "../../core/index.ts";
 import { addListingOptions, idText, type Listing } from "../text/listing.ts";
 
-/** The columns of a list of tasks. */
+/** Table layout for task listings. */
 export const taskListing: Listing<Task> = {
   columns: [
     { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },
@@ -23,12 +23,12 @@ export const taskListing: Listing<Task> = {
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 
-/** Returns an image's name. Its tag tells what runs, so only its digest is left out unless `whole` is true. */
+/** Formats an image reference, keeping the tag but dropping the digest unless `whole` is true. */
 export function imageText(image: string, whole: boolean): string {
   return whole ? image : image.replace(/@sha256:.*/, "");
 }
 
-/** Returns ports as `*:8080->80/tcp`. The star marks a port of the routing mesh that is open at all addresses. */
+/** Formats ports like `*:8080->80/tcp`, where `*` marks a routing mesh port on all addresses. */
 export function portsText(ports: readonly ServicePort[]): string {
   return ports
     .map(
@@ -38,7 +38,6 @@ export function portsText(ports: readonly ServicePort[]): string {
     .join(", ");
 }
 
-/** Adds the options of a command that lists tasks. */
 export function addTaskListOptions(command: Command): Command {
   return addListingOptions(command, "id, name, service, node, label, state or desired-state");
 }

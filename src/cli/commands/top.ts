@@ -17,7 +17,6 @@ const listing: Listing<ContainerProcess> = {
   shown: ["Pid", "ParentPid", "Uid", "Memory", "Time", "Command"],
 };
 
-/** `weft top`. */
 export function topCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .argument("<container>", "Name or ID")

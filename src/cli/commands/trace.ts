@@ -23,7 +23,6 @@ Examples:
   weft trace web 1.1.1.1:53/udp
   weft trace node1 [fd00::2]:8080 --size 1400`;
 
-/** `weft trace`. */
 export function traceCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
     .argument("<from>", "Where the probe starts")
@@ -42,7 +41,7 @@ export function traceCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Reads HOST, HOST:PORT, an IPv6 address, or [ADDRESS]:PORT. A port may have a protocol. Throws UsageError. */
+/** Parses HOST[:PORT[/PROTOCOL]]. An IPv6 address with a port needs brackets. Throws UsageError. */
 export function parseTarget(text: string): Pick<TraceRequest, "To" | "Port" | "Protocol"> {
   const [, bracketed, plain, digits, protocol] =
     /^(?:\[([\da-f:.]+)\]|([^\s:/[\]]+|[\da-f]*:[\da-f]*:[\da-f:.]*))(?::(\d{1,5})(?:\/(tcp|udp))?)?$/i.exec(

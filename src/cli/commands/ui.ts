@@ -6,7 +6,7 @@ import type { CliContext } from "../context.ts";
 import { listenOn, placeOf } from "../foreground/local-server.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 
-/** The options of `weft ui` and `weft lab ui`. */
+/** Options shared by `weft ui` and `weft lab ui`. */
 export interface UiOptions {
   readonly listen?: { readonly host: string; readonly port: number };
   readonly open: boolean;
@@ -16,12 +16,10 @@ const help = `
 The page shows nodes, networks, services, containers and their flows, and can start traces. It changes nothing.
 A manager shows the whole cluster. Whoever has the address sees the page. Ctrl-C ends the command.`;
 
-/** `weft ui`. */
 export function uiCommand(command: Command, context: CliContext): void {
   addUiOptions(command).action((options: UiOptions) => showUi(context, () => context.clientOptions, options));
 }
 
-/** Adds the {@link UiOptions}. */
 export function addUiOptions(command: Command): Command {
   return command
     .option("--listen <address>", "PORT, 127.0.0.1:PORT or [::1]:PORT (default: a free port)", parseListen)
@@ -41,14 +39,14 @@ function parseListen(text: string): UiOptions["listen"] {
   );
 }
 
-/** Serves the page until a signal comes. Throws if the daemon does not answer at first, and when ssh ends. */
+/** Serves the web UI until interrupted. Throws if the daemon is unreachable at startup or SSH exits. */
 export async function showUi(
   context: CliContext,
   daemon: () => ClientOptions,
   { listen, open }: UiOptions,
 ): Promise<void> {
   await new WeftClient(daemon()).ping();
-  const { servePage } = await import("../../ui/index.ts"); // other commands start sooner without it
+  const { servePage } = await import("../../ui/index.ts"); // lazy, to keep CLI startup fast
   const { listener, path, ticketPath } = servePage({ daemon, clock: systemClock, random: systemRandom });
   const server = process.getBuiltinModule("node:http").createServer(listener);
   const origin = `http://${placeOf(await listenOn(server, listen?.host ?? "127.0.0.1", listen?.port ?? 0))}`;
@@ -66,13 +64,13 @@ export async function showUi(
   }
 }
 
-/** The programs that open an address in the user's browser. */
+/** Per-platform commands that open a URL in the default browser. */
 const openers: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   darwin: ["open"],
   win32: ["rundll32", "url.dll,FileProtocolHandler"],
 };
 
-/** Warns if no browser opens. */
+/** Prints a warning if the browser can't be opened. */
 function openBrowser(context: CliContext, url: string): void {
   const { env } = context.environment;
   const warn = (reason: string) => void context.printWarnings([`cannot open a browser: ${reason}`]);
@@ -87,7 +85,7 @@ function openBrowser(context: CliContext, url: string): void {
   const [program = "xdg-open", ...args] = opener ?? [];
   process
     .getBuiltinModule("node:child_process")
-    .spawn(program, [...args, url], { env, stdio: "ignore", detached: true }) // Ctrl-C must not end the browser
+    .spawn(program, [...args, url], { env, stdio: "ignore", detached: true }) // the browser must survive Ctrl-C
     .on("error", () => warn(`${program} does not start: open the address yourself`))
     .on(
       "exit",

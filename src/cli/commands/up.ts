@@ -20,7 +20,7 @@ import {
   foldersOf,
 } from "../options/daemon-options.ts";
 
-/** `weft up`: starts a daemon that continues to run, and waits until it is ready. */
+/** `weft up` starts the daemon in the background and waits until it is ready. */
 export function upCommand(command: Command, context: CliContext): void {
   addDaemonOptions(markLocalOnly(command, context))
     .addHelpText("after", examples)
@@ -50,7 +50,7 @@ Examples:
   weft up --root /srv/weft --config /etc/weft/weft.json
   weft up --netns /run/netns/lab --root /tmp/lab/root --run /tmp/lab/run`;
 
-/** The daemon refuses to start too, but its message names the locked directory and not the socket. */
+/** A second daemon would fail anyway, but its error mentions the locked directory, not the socket. */
 async function refuseSecondDaemon(socket: string): Promise<void> {
   try {
     const { Pid } = await new WeftClient({ socketPath: socket }).info();
@@ -60,10 +60,10 @@ async function refuseSecondDaemon(socket: string): Promise<void> {
   }
 }
 
-/** Returns a message for a daemon that ended without a report. */
+/** Builds the error message for a daemon that exited without reporting readiness. */
 async function causeOfEnd(status: number, log: string, folders: Folders): Promise<string> {
   if (status > 128) {
-    // A signal ended the daemon. A damaged store does that, because LMDB reads it as memory.
+    // Killed by a signal. A corrupt store can cause this, because LMDB memory-maps it.
     try {
       const { checkStore } = await import("../../daemon/index.ts");
       await checkStore(folders);

@@ -16,7 +16,6 @@ import { collectFilters, collectPairs, collectWords } from "../weft-command.ts";
 import { allNodesOption, itemsOf, refuseIncomplete, withNodeColumn } from "./all-nodes.ts";
 import { printObjects } from "./inspect.ts";
 
-/** `weft volume …`. */
 export function volumeCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
   listCommand(command.command("ls").alias("list"), context);
@@ -158,7 +157,7 @@ function pruneCommand(command: Command, context: CliContext): void {
     .option("-f, --force", "Do not ask for confirmation")
     .option("--filter <key=value>", "Filter by name or label", collectFilters)
     .action(async ({ all = false, force = false, filter: filters }: PruneOptions) => {
-      // Scripts for Docker run this command and count on keeping their named volumes.
+      // Scripts written for Docker expect a plain prune to keep named volumes.
       if (!all)
         return context.printWarnings([
           "nothing was removed: volumes without a name end with their sandboxes, and --all removes named ones",

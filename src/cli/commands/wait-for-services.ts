@@ -6,35 +6,34 @@ import { ExitError } from "../failures.ts";
 import { printable } from "../text/printable.ts";
 import { Progress, type ProgressRow } from "../text/progress.ts";
 
-/** The options of commands that wait for a service's tasks. */
+/** Options for commands that wait for a service to converge. */
 export interface WaitOptions {
   readonly detach?: boolean;
   readonly quiet?: boolean;
 }
 
-/** Adds the {@link WaitOptions}. */
 export function addWaitOptions(command: Command): Command {
   return command
     .option("-d, --detach", "Do not wait for the tasks")
     .option("-q, --quiet", "Show no progress while waiting");
 }
 
-/** A change that a command has made. */
+/** A service change to wait for. */
 export interface Change {
   readonly name: string;
   /** The service's version after the change. */
   readonly version: number;
 }
 
-/** How a change has turned out so far. `task` names a task whose output may explain the failure. */
+/** The current state of a rollout. On failure, `task` is a task whose logs may explain it. */
 type Outcome =
   | { readonly state: "pending" | "done" }
   | { readonly state: "failed"; readonly message: string; readonly task?: string | undefined };
 
-/** How many lines of a failed task's output are printed. */
+/** Number of log lines to print for a failed task. */
 const logLines = 10;
 
-/** Shows progress until each change has reached its tasks and these have stayed up. Throws ExitError with the reason if one fails. */
+/** Shows progress until all changes have rolled out and are stable. Throws ExitError if one fails. */
 export async function waitForServices(
   context: CliContext,
   changes: readonly Change[],
@@ -78,7 +77,7 @@ async function printLastLogLines({ client, environment }: CliContext, task: stri
     await write(environment.stderr, `Last log lines of ${printable(task)}:\n${lines.join("")}`);
 }
 
-/** Yields services with all their tasks after each change. If the daemon ends the stream, the next request gets the reason. */
+/** Yields the services and their tasks on each change. If the stream ends, retries to get the error. */
 async function* follow({ client }: CliContext, names: readonly string[]) {
   for (;;) {
     const tasks = new Map<string, Task>();
@@ -97,7 +96,7 @@ function inListOrder(a: Task, b: Task): number {
   );
 }
 
-/** Decides the outcome of the change that gave a service `version`. The problems of a settled service are only warnings. */
+/** Evaluates the rollout of `version`. Once the service has settled, problems are only warnings. */
 function outcomeOf(service: Service, version: number): Outcome {
   const {
     Settled,
@@ -136,7 +135,7 @@ function outcomeOf(service: Service, version: number): Outcome {
   return { state: Settled && Stable ? "done" : "pending" };
 }
 
-/** Returns a function that shows the tasks of all services, and sums up the service for which the command waits. */
+/** Returns a callback that shows all tasks and a summary line for the service being waited on. */
 function progressOf(context: CliContext): (service: Service, all: readonly Task[]) => Promise<void> {
   const progress = new Progress(context.environment);
   let endedBefore: ReadonlySet<string> | undefined;

@@ -8,19 +8,19 @@ import { type ProjectOptions, readProject } from "./project.ts";
 import { serviceOf } from "./service.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
 
-/** Compose files as a request. Each warning and each error begins with `FILE:LINE`. */
+/** Compose files translated into a deploy request. Warnings and errors start with `FILE:LINE`. */
 export interface Translation {
   /** Incomplete if there are errors. */
   readonly spec: StackSpecInput;
   readonly warnings: readonly string[];
   readonly errors: readonly string[];
-  /** `FILE:LINE` of each part of the stack, by the words with which the daemon's errors begin, such as `service shop_db`. */
+  /** Maps a daemon error prefix, such as `service shop_db`, to that resource's `FILE:LINE`. */
   readonly places: ReadonlyMap<string, string>;
-  /** Returns the files as one file, with the values of their variables. */
+  /** Returns the merged Compose file with variables interpolated. */
   text(): string;
 }
 
-/** Reads a stack's Compose files. Without a name for the stack, the file's name counts. Throws if a file cannot be read. */
+/** Loads Compose files. `stack` defaults to the top-level `name`. Throws if a file is unreadable. */
 export async function readComposeFiles(
   stack: string | undefined,
   options: ProjectOptions,
@@ -39,14 +39,14 @@ export async function readComposeFiles(
 }
 
 function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
-  file.get("version"); // it has no meaning any more (compose-spec, 04-version-and-name.md)
+  file.get("version"); // obsolete (compose-spec, 04-version-and-name.md)
   const name = file.get("name");
   if (name?.text() !== origin.stack) name?.warn(`weft ignores this key: the stack's name is ${origin.stack}`);
   const declarations = declarationsOf(file, origin);
   const Services = (file.get("services")?.entries() ?? []).map(([key, service]) => {
     const spec = serviceOf(key, service, declarations);
     origin.declare(`service ${spec.Name}`, service);
-    const [issue] = ServiceSpec.safeParse(spec).error?.issues ?? []; // the daemon checks this too, but knows no lines
+    const [issue] = ServiceSpec.safeParse(spec).error?.issues ?? []; // the daemon's check has no line numbers
     if (issue !== undefined) service.refuse(`${issue.path.join(".")}: ${issue.message}`);
     return spec;
   });

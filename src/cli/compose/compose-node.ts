@@ -2,54 +2,54 @@ import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments
 import { messageOf } from "../../core/index.ts";
 import { interpolate, type Variables } from "./interpolate.ts";
 
-/** A line of a Compose file. */
+/** A position in a Compose file. */
 export interface Place {
   readonly file: string;
   readonly line: number;
 }
 
-/** What the user has to know about a place in a Compose file. */
+/** An error or warning at a specific line of a Compose file. */
 export interface Remark extends Place {
   readonly level: "error" | "warning";
   readonly text: string;
 }
 
-/** Returns a place as `FILE:LINE`. */
+/** Formats a location as `FILE:LINE`. */
 export function placeText({ file, line }: Place): string {
   return `${file}:${line}`;
 }
 
-/** Returns the remarks of one level in the order of their places, each once. */
+/** Formats the diagnostics of one level, sorted by location and deduplicated. */
 export function remarkLines(remarks: readonly Remark[], wanted: Remark["level"]): readonly string[] {
   const found = remarks.filter(({ level }) => level === wanted);
   found.sort((a, b) => a.file.localeCompare(b.file) || a.line - b.line);
   return [...new Set(found.map((one) => `${placeText(one)}: ${one.text}`))];
 }
 
-/** A part of a Compose file, without anchors and variables. Files are merged in this form, so each part keeps its own place. */
+/** A Compose AST node with anchors and variables resolved. Merging ASTs preserves source locations. */
 export type ComposeNode = {
-  /** Of its key, if it has one. */
+  /** For a mapping entry, the location of its key. */
   readonly place: Place;
-  /** How it replaces the value of an earlier file (compose-spec, 13-merge.md). */
+  /** Controls how the node replaces a value from an earlier file (compose-spec, 13-merge.md). */
   readonly tag?: "!reset" | "!override" | undefined;
 } & (
   | { readonly form: "nothing" }
   | {
       readonly form: "text";
-      /** As written, so that 1.10 is not 1.1. */
+      /** The source text, so that 1.10 doesn't become 1.1. */
       readonly text: string;
       readonly isQuoted?: boolean;
-      /** About its variables. They count only if weft uses the value. */
+      /** Interpolation diagnostics, reported only if the value is used. */
       readonly remarks?: readonly Pick<Remark, "level" | "text">[];
     }
   | { readonly form: "list"; readonly items: readonly ComposeNode[] }
   | { readonly form: "mapping"; readonly members: ReadonlyMap<string, ComposeNode> }
 );
 
-/** The most values that a file may have when its aliases are written out. A few nested aliases can make billions. */
+/** Limit on the number of values after alias expansion, to stop "billion laughs" attacks. */
 const mostValues = 1_000_000;
 
-/** Reads the text of a Compose file. After a mistake in its YAML, the result is empty. */
+/** Parses a Compose file. Returns an empty node if the YAML is invalid. */
 export function parseCompose(
   source: string,
   file: string,
@@ -67,7 +67,7 @@ export function parseCompose(
   return { form: "nothing", place: { file, line: 1 } };
 }
 
-/** Reads the documents of a YAML file. After a mistake, there are none. Without `variables`, a `$` is a character like any other. */
+/** Parses all YAML documents, or returns [] on error. Interpolates only if `variables` is given. */
 export function parseDocuments(
   source: string,
   file: string,
@@ -119,7 +119,7 @@ export function parseDocuments(
     return { form: "mapping", members } as const;
   };
 
-  // A `---` at the end of a file begins an empty document.
+  // A trailing `---` starts an empty document.
   const filled = documents.filter(
     ({ contents }) => mistakes.length === 0 && (!isScalar(contents) || contents.value !== null),
   );
@@ -131,7 +131,10 @@ export function parseDocuments(
   return mistakes.length === 0 ? roots : [];
 }
 
-/** The key `<<` adds the members of other mappings, but replaces none (yaml.org/type/merge.html). Returns false for other values. */
+/**
+ * Applies a `<<` merge key without overwriting existing keys (yaml.org/type/merge.html). Returns false if its
+ * value is not a mapping or a list of mappings.
+ */
 function addMissing(members: Map<string, ComposeNode>, others: ComposeNode): boolean {
   if (others.form === "list") return others.items.every((other) => addMissing(members, other));
   if (others.form !== "mapping") return others.form === "nothing";
@@ -151,25 +154,25 @@ function withVariables(source: string, variables: Variables | undefined) {
   }
 }
 
-/** Returns a mapping's member. Undefined for another node. */
+/** Looks up a key. Returns undefined if the node is not a mapping. */
 export function memberOf(node: ComposeNode | undefined, key: string): ComposeNode | undefined {
   return node?.form === "mapping" ? node.members.get(key) : undefined;
 }
 
-/** Returns a node's text. Undefined for another node. */
+/** Returns a scalar's text, or undefined for other nodes. */
 export function textOf(node: ComposeNode | undefined): string | undefined {
   return node?.form === "text" ? node.text : undefined;
 }
 
-/** Returns the items of a list. Another value counts as a list with one item. */
+/** Returns a list's items, treating any other value as a one-item list. */
 export function itemsOf(node: ComposeNode | undefined): readonly ComposeNode[] {
   if (node === undefined || node.form === "nothing") return [];
   return node.form === "list" ? node.items : [node];
 }
 
 /**
- * Returns a tree in which `change` has replaced the nodes at a path, or has removed them by returning undefined. In the path, `*` stands
- * for each member of a mapping, and `[]` for each item as {@link itemsOf} has them.
+ * Returns a copy of the tree with `change` applied to the nodes at a path. Returning undefined deletes a
+ * node. In the path, `*` matches every mapping key and `[]` every item (see {@link itemsOf}).
  */
 export function changeAt(
   node: ComposeNode,
@@ -190,7 +193,7 @@ export function changeAt(
   return { ...node, members: new Map(members) };
 }
 
-/** Returns a tree as a Compose file that means the same. */
+/** Serializes a tree back to an equivalent Compose file. */
 export function composeText(root: ComposeNode): string {
   const dataOf = (node: ComposeNode): unknown => {
     if (node.form === "nothing") return null;

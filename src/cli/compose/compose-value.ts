@@ -3,11 +3,11 @@ import { splitAtEquals } from "../weft-command.ts";
 import type { ComposeNode, Place, Remark } from "./compose-node.ts";
 
 /**
- * A value in a Compose file. It remembers which of its keys were read, so no key can be ignored in silence. A wrong value leads to a
- * remark and not to an exception, so the user sees all mistakes at once.
+ * Typed accessor for a value in a Compose file. It tracks which keys were read, so that none is silently
+ * ignored. Invalid values produce diagnostics instead of exceptions, so the user sees all errors in one run.
  */
 export class ComposeValue {
-  /** The keys that lead to this value. */
+  /** Key path from the root of the file. */
   readonly path: readonly string[];
   readonly #node: ComposeNode;
   readonly #report: (remark: Remark) => void;
@@ -30,13 +30,13 @@ export class ComposeValue {
     return this.#node.place;
   }
 
-  /** Reports an error. Later errors of the same value only follow from the first one. */
+  /** Reports an error. Only the first per value is kept, since later ones are just consequences. */
   refuse(reason: string): undefined {
     if (!this.#isRefused) this.#remark("error", reason);
     this.#isRefused = true;
   }
 
-  /** Reports that a mapping lacks a key. */
+  /** Reports a missing required key. */
   refuseLack(key: string): void {
     this.#remark("error", `it lacks the key ${key}`);
   }
@@ -45,27 +45,27 @@ export class ComposeValue {
     this.#remark("warning", reason);
   }
 
-  /** Returns a mapping's member, unless it is absent or empty. */
+  /** Looks up a key and marks it as read. Returns undefined if it is missing or null. */
   get(key: string): ComposeValue | undefined {
     const member = this.#mapping().get(key);
     if (member !== undefined) member.#isRead = true;
     return member?.form === "nothing" ? undefined : member;
   }
 
-  /** Returns all members of a mapping. */
+  /** Returns a mapping's entries and marks them all as read. */
   entries(): readonly (readonly [string, ComposeValue])[] {
     for (const member of this.#mapping().values()) member.#isRead = true;
     return [...this.#mapping()];
   }
 
-  /** Returns the items of a list. Another value counts as a list with one item. */
+  /** Returns a list's items, treating any other value as a one-item list. */
   items(): readonly ComposeValue[] {
     if (this.#node.form !== "list") return [this];
     this.#items ??= this.#node.items.map((item) => new ComposeValue(item, this.#report, this.path));
     return this.#items;
   }
 
-  /** Returns the members at any depth that nobody has asked for. */
+  /** Recursively collects the keys that were never read. */
   unread(): readonly ComposeValue[] {
     return [
       ...[...(this.#members?.values() ?? [])].flatMap((member) =>
@@ -75,7 +75,7 @@ export class ComposeValue {
     ];
   }
 
-  /** Passes the value's text to `read`. What `read` throws becomes a remark. */
+  /** Parses a scalar with `read`, converting any exception into a diagnostic. */
   parse<T>(read: (text: string) => T): T | undefined {
     const node = this.#node;
     if (node.form === "list" || node.form === "mapping")
@@ -99,7 +99,7 @@ export class ComposeValue {
     return this.items().map((item) => item.text());
   }
 
-  /** Reads a mapping, or a list of `KEY=VALUE`. A key can be without a value. */
+  /** Reads a mapping or a `KEY=VALUE` list. Values are optional. */
   pairs(): readonly (readonly [string, string | undefined])[] {
     if (this.form !== "mapping") return this.texts().map(splitAtEquals);
     return this.entries().map(([key, value]) => [key, value.form === "nothing" ? undefined : value.text()]);
@@ -131,11 +131,11 @@ export class ComposeValue {
     );
   }
 
-  /** Reads the permissions of a file. Docker prints them in decimal, and people write them in octal. */
+  /** Parses a file mode. Docker outputs modes in decimal, while users write them in octal. */
   mode(): number | undefined {
     return this.#expect("a file's mode, such as 0440", (text) => {
       const isQuoted = this.#node.form === "text" && this.#node.isQuoted === true;
-      // As decimal numbers, these four would let the group write.
+      // 400, 440, 444 and 500 are treated as octal, because in decimal they would be group-writable.
       const isDecimal = !isQuoted && /^(?!400|440|444|500)[1-9]\d*$/.test(text) && Number(text) <= 0o777;
       const octal = /^(?:0o)?([0-7]{1,5})$/.exec(text)?.[1];
       return isDecimal ? Number(text) : octal === undefined ? undefined : Number.parseInt(octal, 8);

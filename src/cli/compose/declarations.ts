@@ -1,4 +1,5 @@
-// The networks, volumes, configs and secrets at the top of a Compose file (compose-spec, 06-networks.md to 09-secrets.md).
+// Top-level networks, volumes, configs and secrets in a Compose file (compose-spec, 06-networks.md to
+// 09-secrets.md).
 import type { SecretCreate, StackSpecInput } from "../../api/index.ts";
 import { stackLabel } from "../../core/index.ts";
 import type { Mount } from "../options/mounts.ts";
@@ -6,41 +7,41 @@ import { readUserFile } from "../options/user-file.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import { type Variables, variableIn } from "./interpolate.ts";
 
-/** A network that services can name. */
+/** An entry under the top-level `networks` key. */
 export interface DeclaredNetwork {
-  /** The name in the cluster. */
+  /** The network's actual name in the cluster. */
   readonly name: string;
   /** Absent for an external network. */
   readonly request?: NonNullable<StackSpecInput["Networks"]>[number];
 }
 
-/** A volume that services can name. */
+/** An entry under the top-level `volumes` key. */
 interface DeclaredVolume {
-  /** The name on the nodes. */
+  /** The volume's actual name on the nodes. */
   readonly name: string;
   /** Undefined for an external volume. */
   readonly settings: Mount["Volume"];
-  /** Its key `driver`, if that is not `local`. Only a service that has the volume makes this a mistake. */
+  /** The `driver` value, if not `local`. This is only an error if a service mounts the volume. */
   readonly foreignDriver: ComposeValue | undefined;
 }
 
-/** A secret or a config that services can name. */
+/** An entry under the top-level `secrets` or `configs` key. */
 interface DeclaredSecret {
-  /** The name in the cluster. */
+  /** The secret's actual name in the cluster. */
   readonly name: string;
-  /** Absent for an external one. */
+  /** Absent if declared `external`. */
   readonly request?: SecretCreate;
 }
 
-/** As which stack Compose files are deployed. */
+/** Context for translating Compose files into a stack. */
 export interface StackOrigin {
   readonly stack: string;
   readonly variables: Variables;
-  /** Notes where the files have a part of the stack, such as `network shop_back`. */
+  /** Records the source location of a stack resource, such as `network shop_back`. */
   readonly declare: (part: string, value: ComposeValue) => void;
 }
 
-/** What the services of a file can refer to. The maps have the file's keys. */
+/** The resources that services can reference, keyed by their names in the Compose file. */
 export interface Declarations extends StackOrigin {
   readonly networks: ReadonlyMap<string, DeclaredNetwork>;
   readonly volumes: ReadonlyMap<string, DeclaredVolume>;
@@ -48,7 +49,7 @@ export interface Declarations extends StackOrigin {
   readonly configs: ReadonlyMap<string, DeclaredSecret>;
 }
 
-/** Reads what a file declares. The network `default` needs no declaration. */
+/** Reads the top-level resources. The `default` network is declared implicitly. */
 export function declarationsOf(file: ComposeValue, origin: StackOrigin): Declarations {
   const { stack } = origin;
   const each = <Part extends { readonly name: string }>(
@@ -110,7 +111,7 @@ function identityOf(stack: string, key: string, value?: ComposeValue) {
   const external = value?.get("external");
   const hasOldForm = external?.form === "mapping"; // external: { name: … }
   const isExternal = hasOldForm || external?.flag() === true;
-  if (isExternal) value?.entries(); // as with Docker, its other keys only describe what exists
+  if (isExternal) value?.entries(); // like Docker, ignore the other keys of an external resource
   const name = (hasOldForm ? external : value)?.get("name")?.text();
   return { isExternal, name: name ?? (isExternal ? key : `${stack}_${key}`) };
 }
@@ -127,7 +128,7 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
   if (!isBridge && (driver?.text() ?? "overlay") !== "overlay")
     driver?.refuse(`a stack creates only overlay networks: ${createFirst("--scope swarm")}`);
   const given = network?.get("driver_opts");
-  // Docker encrypts whatever the value is.
+  // Docker enables encryption regardless of the option's value.
   const Options = /^(yes|on)$/i.test(given?.record().encrypted ?? "")
     ? { ...given?.record(), encrypted: "true" }
     : given?.record();

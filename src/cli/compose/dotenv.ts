@@ -5,7 +5,7 @@ const assignment = String.raw`(?:export[ \t]+)?(?<name>[\w.-]+)(?:[ \t]*[=:](?:$
   String.raw`[ \t]*"(?<double>(?:[^"\\]|\\.)*)"`,
   String.raw`(?![ \t]*["'])(?<plain>[^\n]*?)(?!#)`,
 ].join("|")}))?`;
-/** A line, or several if its value is quoted. A comment needs a space or a closing quote before it. */
+/** Matches one entry; quoted values may span lines. Inline comments must follow a space or quote. */
 const entry = new RegExp(
   String.raw`[ \t]*(?:#[^\n]*|${assignment}(?:(?:[ \t]+|(?<=["']))#[^\n]*)?)?[ \t]*(?:\n|$)`,
   "sy",
@@ -13,8 +13,9 @@ const entry = new RegExp(
 const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", $: "$$" };
 
 /**
- * Returns the variables of a file such as `.env` (docs.docker.com/compose/how-tos/environment-variables/variable-interpolation). Its
- * values can use `outer` variables and earlier ones. Throws with the number of a wrong line, but without the line: it may be a password.
+ * Parses a `.env` file (docs.docker.com/compose/how-tos/environment-variables/variable-interpolation). Values
+ * can reference `outer` and earlier variables. Errors give the line number but not its content, which may be
+ * a password.
  */
 export function parseDotenv(
   source: string,

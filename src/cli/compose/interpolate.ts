@@ -1,14 +1,14 @@
-/** The variables of the shell that runs weft. */
+/** Environment variables available for interpolation. */
 export type Variables = Readonly<Record<string, string | undefined>>;
 
-/** Returns a variable's value. A name such as `constructor` means nothing special. */
+/** Looks up a variable, ignoring inherited properties such as `constructor`. */
 export function variableIn(variables: Variables, name: string): string | undefined {
   return Object.hasOwn(variables, name) ? variables[name] : undefined;
 }
 
 /**
- * Replaces the variables in a value of a Compose file (compose-spec, 12-interpolation.md). Calls `onUnset` for a variable that has
- * neither a value nor a default. Throws for a required variable without a value, and for an invalid form.
+ * Interpolates variables in a Compose value (compose-spec, 12-interpolation.md). Calls `onUnset` for an unset
+ * variable with no default. Throws on a missing required variable or invalid syntax.
  */
 export function interpolate(text: string, variables: Variables, onUnset: (name: string) => void): string {
   const expand = (expression: string): string => {
@@ -32,12 +32,12 @@ export function interpolate(text: string, variables: Variables, onUnset: (name: 
   return text.slice(0, found.index) + value + interpolate(text.slice(end), variables, onUnset);
 }
 
-/** Returns the position after the brace that closes the brace before `start`. */
+/** Returns the index just past the `}` that matches the `{` before `start`. */
 function endOfBraces(text: string, start: number): number {
   for (let at = start, depth = 1; at < text.length; at++) {
     if (text[at] === "{") depth++;
     if (text[at] === "}" && --depth === 0) return at + 1;
   }
-  if (text.includes("}", start)) return text.lastIndexOf("}") + 1; // a default may have a lone opening brace
+  if (text.includes("}", start)) return text.lastIndexOf("}") + 1; // a default may contain an unmatched `{`
   throw new Error("a variable has no closing brace: write $$ for a dollar sign");
 }

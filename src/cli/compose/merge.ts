@@ -1,31 +1,31 @@
-// How a later Compose file, or a service with `extends`, changes what came before (compose-spec, 13-merge.md).
+// Merge rules for Compose override files and `extends` (compose-spec, 13-merge.md).
 
 import { resolve } from "node:path";
 import { splitAtEquals } from "../weft-command.ts";
 import { type ComposeNode, changeAt, composeText, itemsOf, memberOf, textOf } from "./compose-node.ts";
 
-/** The keys whose new value replaces the old one, although it is a list. */
+/** List keys that are replaced instead of appended to. */
 const replaced = ["command", "entrypoint", "healthcheck.test", "ipam.config"];
-/** The keys whose lists are another way to write a mapping. */
+/** Keys that accept either list or mapping syntax. */
 const likeMappings = ["environment", "labels", "deploy.labels", "sysctls", "networks", "depends_on"];
-/** The keys that take one text in place of a list. */
+/** Keys that accept either a string or a list. */
 const likeLists = ["dns", "dns_search", "env_file", "tmpfs"];
 
-/** Returns `base` with the changes of `later`. `path` has the keys that lead to both. Undefined if `later` removes the value. */
+/** Merges `later` into `base`, both at key path `path`. Returns undefined if the value is `!reset`. */
 export function merge(
   base: ComposeNode | undefined,
   later: ComposeNode,
   path: readonly string[] = [],
 ): ComposeNode | undefined {
   if (later.tag === "!reset") return undefined;
-  const key = path.slice(2).join("."); // below the name of a service, a network or a volume
+  const key = path.slice(2).join("."); // relative to the service, network or volume
   if (base === undefined || later.tag === "!override" || replaced.includes(key))
     return later.form === "mapping" ? mergeMembers(undefined, later, path) : later;
-  if (later.form === "nothing") return /^environment\./.test(key) ? later : base; // such a variable takes the shell's value
+  if (later.form === "nothing") return /^environment\./.test(key) ? later : base; // a null value inherits from the shell
   if (likeMappings.includes(key)) return mergeMembers(asMapping(base), asMapping(later), path);
-  // A host may have several addresses, so its list does not fit into a mapping.
+  // A host can have several addresses, so merge as a list instead of a mapping.
   if (key === "extra_hosts" && base.form !== later.form) return mergeItems(key, asList(base), asList(later));
-  if (key === "logging" && hasOtherDriver(base, later)) return later; // the old driver's options would not fit
+  if (key === "logging" && hasOtherDriver(base, later)) return later; // drop the old driver's options
   if (later.form === "mapping") return mergeMembers(base, later, path);
   if (!likeLists.includes(key) && (base.form !== "list" || later.form !== "list")) return later;
   return mergeItems(key, base, later);
@@ -41,7 +41,7 @@ export function withoutReset(base: ComposeNode, later: ComposeNode | undefined):
 
 function mergeItems(key: string, base: ComposeNode, later: ComposeNode): ComposeNode {
   if (key === "ports") {
-    // One file may publish a number at several addresses, so only the items of the other file are replaced.
+    // A file may publish the same port on several addresses, so only deduplicate across files.
     const replaced = new Set(itemsOf(later).map((item) => identityOf(key, item)));
     const kept = itemsOf(base).filter((item) => !replaced.has(identityOf(key, item)));
     return { form: "list", place: later.place, items: [...kept, ...itemsOf(later)] };
@@ -65,7 +65,7 @@ function mergeMembers(
   return { ...later, members };
 }
 
-/** Returns a list of `KEY=VALUE` as a mapping. Another node stays as it is. */
+/** Converts a `KEY=VALUE` list to a mapping. Other nodes are returned unchanged. */
 export function asMapping(node: ComposeNode): ComposeNode {
   if (node.form !== "list" || !node.items.every(isPair)) return node;
   const members = node.items.map((item): [string, ComposeNode] => {
@@ -80,7 +80,7 @@ export function asMapping(node: ComposeNode): ComposeNode {
   return { form: "mapping", place: node.place, members: new Map(members) };
 }
 
-/** Returns a mapping of texts as a list of `KEY=VALUE`. */
+/** Converts a mapping of scalars to a `KEY=VALUE` list. */
 function asList(node: ComposeNode): ComposeNode {
   if (node.form !== "mapping") return node;
   const items = Array.from(node.members, ([key, value]) =>
@@ -89,7 +89,7 @@ function asList(node: ComposeNode): ComposeNode {
   return { form: "list", place: node.place, items };
 }
 
-/** An item with a mistake stays in its list, where the translation reports it. */
+/** Invalid items prevent conversion to a mapping, so that their errors are still reported. */
 function isPair(item: ComposeNode): boolean {
   return item.form === "text" && (item.text.includes("=") || (item.remarks ?? []).length === 0);
 }
@@ -100,8 +100,8 @@ function hasOtherDriver(base: ComposeNode, later: ComposeNode): boolean {
 }
 
 /**
- * Returns what an item of a list shares with the item that it replaces, in whichever form both are written. A place in the container can
- * have only one mount, and a published port only one target.
+ * Returns a list item's merge key, which is the same for short and long syntax. Mounts are unique by
+ * container path, and ports by published port.
  */
 function identityOf(key: string, item: ComposeNode): string {
   const text = textOf(item);

@@ -1,23 +1,23 @@
-// Policies, as a file of their own has them, or the key `x-weft-policies` of a Compose file.
+// Parses network policies from standalone files or from `x-weft-policies` in a Compose file.
 
 import type { z } from "zod";
 import { Policy } from "../../policy/index.ts";
 import { parseDocuments, placeText, type Remark, remarkLines } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
 
-/** Notes where a file has a part of a policy, such as `policy db: ingress.0.from.1`. */
+/** Records the source location of a policy field, such as `policy db: ingress.0.from.1`. */
 type Declare = (part: string, value: ComposeValue) => void;
 
-/** The content of some files with policies. Each error begins with `FILE:LINE`. */
+/** Result of parsing policy files. Each error starts with `FILE:LINE`. */
 export interface PolicyFiles {
   /** Incomplete if there are errors. */
   readonly policies: Policy[];
   readonly errors: readonly string[];
-  /** `FILE:LINE` of each part, by the words with which the daemon's messages begin. */
+  /** Maps a daemon message prefix to the `FILE:LINE` of the field that it refers to. */
   readonly places: ReadonlyMap<string, string>;
 }
 
-/** Reads files whose documents are policies, or lists of policies. */
+/** Parses files in which each YAML document is a policy or a list of policies. */
 export function readPolicyFiles(
   files: readonly { readonly name: string; readonly text: string }[],
 ): PolicyFiles {
@@ -38,7 +38,7 @@ export function readPolicyFiles(
   return { policies, errors: remarkLines(remarks, "error"), places };
 }
 
-/** Reads one policy, and reports each mistake at its own line. `rename` gets the policy as it is written. */
+/** Parses one policy, reporting each error at its source line. `rename` transforms the result. */
 export function policyOf(
   value: ComposeValue,
   declare: Declare,
@@ -57,7 +57,7 @@ export function policyOf(
       : text;
   };
   const data = dataOf(value, []);
-  // Assigning this key would replace a prototype, so a schema drops it. A selector without its label would match more.
+  // zod silently drops `__proto__` keys, and dropping a label would make a selector match too much.
   for (const [path, part] of parts) if (path.endsWith("__proto__")) part.refuse("no key may have this name");
   const result = Policy.safeParse(data, { error: wordsFor });
   for (const issue of result.error?.issues ?? []) {
@@ -95,7 +95,7 @@ function wordsFor(issue: z.core.$ZodRawIssue): string | undefined {
   return `it is empty: ${wanted}${below.length === 0 && empty[key] ? `; write ${empty[key]}` : ""}`;
 }
 
-/** Returns a policy of a stack under the names that the cluster has. A name that the file does not declare is one of the cluster already. */
+/** Rewrites a policy to use stack-prefixed names. Names not declared in the file are left as is. */
 export function inStack(
   policy: Policy,
   stack: string,

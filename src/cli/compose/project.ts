@@ -1,4 +1,4 @@
-// Makes one tree of a user's Compose files. compose-file.ts translates that tree.
+// Loads and merges Compose files into one tree, which compose-file.ts translates into a stack.
 
 import { existsSync, statSync } from "node:fs";
 import { homedir } from "node:os";
@@ -21,21 +21,20 @@ import { parseDotenv } from "./dotenv.ts";
 import { type Variables, variableIn } from "./interpolate.ts";
 import { asMapping, merge, withoutReset } from "./merge.ts";
 
-/** Which files make a stack. */
+/** Selects the files and profiles that make up a stack. */
 export interface ProjectOptions {
-  /** Later files change earlier ones. `-` is standard input. Default: the first of the usual names that exists. */
+  /** Later files override earlier ones; `-` is stdin. Defaults to the first standard file name found. */
   readonly composeFile?: readonly string[];
-  /** Files with variables. Default: `.env` beside the first Compose file. */
+  /** Defaults to `.env` next to the first Compose file. */
   readonly envFile?: readonly string[];
   readonly profile?: readonly string[];
 }
 
 type Environment = Pick<CliEnvironment, "cwd" | "env" | "stdin" | "isRemote">;
 
-/** What reading a file needs. */
 interface Reading {
   readonly cwd: string;
-  /** Whether the daemon is on another host than the files. */
+  /** Whether the daemon is on a remote host, which can't see local paths. */
   readonly isRemote: boolean;
   readonly variables: Variables;
   readonly remark: (remark: Remark) => void;
@@ -43,7 +42,10 @@ interface Reading {
 
 const usualNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"] as const;
 
-/** Returns the files as one tree with absolute paths, without `extends` and without the services of other profiles. Throws if a file is unreadable. */
+/**
+ * Merges the Compose files into one tree, making paths absolute, resolving `extends` and dropping services in
+ * inactive profiles. Throws if a file is unreadable.
+ */
 export async function readProject(
   options: ProjectOptions,
   environment: Environment,
@@ -52,7 +54,7 @@ export async function readProject(
   const cwd = environment.cwd();
   const [first = usualNames.find((name) => existsSync(join(cwd, name))) ?? usualNames[0], ...others] =
     options.composeFile ?? [];
-  const folder = dirname(resolve(cwd, first)); // the paths in all files begin here
+  const folder = dirname(resolve(cwd, first)); // base for all relative paths
   const variables = variablesOf(
     options.envFile?.map((file) => resolve(cwd, file)),
     folder,
@@ -71,7 +73,7 @@ export async function readProject(
     const whole = changeAt(file, ["services", "*"], (service, name) =>
       extended(service, name, file, folder, reading),
     );
-    // `extends` has used up the marks of !reset, but they hold for the earlier files too.
+    // Resolving `extends` consumed the !reset tags, but they must also apply to earlier files.
     root = merge(root.form === "nothing" ? undefined : withoutReset(root, file), whole) ?? root;
   }
   const profiles = options.profile ?? variables.COMPOSE_PROFILES?.split(",") ?? [];
@@ -82,7 +84,7 @@ export async function readProject(
   };
 }
 
-/** A variable without a value gets the user's. `weft stack config` has to print that value, because its reader may lack it. */
+/** Fills in valueless variables from the environment, so `weft stack config` is self-contained. */
 function withValues(environment: ComposeNode, variables: Variables): ComposeNode {
   return changeAt(asMapping(environment), ["*"], (node, name) => {
     const text = variableIn(variables, name);
@@ -92,11 +94,11 @@ function withValues(environment: ComposeNode, variables: Variables): ComposeNode
   });
 }
 
-/** The shell's variables come before those of the files. */
+/** Shell variables take precedence over env files. */
 function variablesOf(files: readonly string[] | undefined, folder: string, shell: Variables): Variables {
   const usual = join(folder, ".env");
   let found: Variables = {};
-  // Python's users have a folder with this name.
+  // `.env` may be a directory, such as a Python virtualenv.
   for (const file of files ?? (statSync(usual, { throwIfNoEntry: false })?.isFile() ? [usual] : []))
     found = { ...found, ...parseDotenv(readUserFile(file).toString(), file, { ...found, ...shell }) };
   return { ...found, ...shell };
@@ -105,7 +107,7 @@ function variablesOf(files: readonly string[] | undefined, folder: string, shell
 function withAbsolutePaths(file: ComposeNode, folder: string, { isRemote }: Reading): ComposeNode {
   const absolute = (path: string) => path && resolve(folder, path.replace(/^~(?=\/|$)/, homedir));
   const path = (node: ComposeNode) => (node.form === "text" ? { ...node, text: absolute(node.text) } : node);
-  /** For a path that the nodes read, and not this command. `pattern` finds it in the text. */
+  /** Resolves a path that is read on the nodes, not by the CLI. `pattern` locates it in the value. */
   const nodePath = (node: ComposeNode, pattern: RegExp): ComposeNode => {
     const [source] = pattern.exec(textOf(node) ?? "") ?? [];
     if (node.form !== "text" || source === undefined) return node;
@@ -129,7 +131,7 @@ function withAbsolutePaths(file: ComposeNode, folder: string, { isRemote }: Read
   return changes.reduce((tree, [steps, change]) => changeAt(tree, steps.split(" "), change), file);
 }
 
-/** Returns a service of `file` with all that it inherits (compose-spec, 05-services.md, "extends"). `heirs` are on the way to it. */
+/** Resolves `extends` recursively (compose-spec, 05-services.md). `heirs` is used to detect cycles. */
 function extended(
   service: ComposeNode,
   name: string,
@@ -174,7 +176,7 @@ function extended(
   return merge(inherited, own, ["services", name]) ?? own;
 }
 
-/** Leaves out the services of other profiles, and the secrets and configs that only they have: their files may be missing. */
+/** Drops inactive services, and the secrets and configs only they use, whose files may not exist. */
 function withProfiles(root: ComposeNode, profiles: readonly string[]): ComposeNode {
   let active = changeAt(root, ["services", "*"], (service) => inProfiles(service, profiles));
   for (const kind of ["secrets", "configs"]) {
@@ -186,7 +188,7 @@ function withProfiles(root: ComposeNode, profiles: readonly string[]): ComposeNo
   return active;
 }
 
-/** Returns the names of the secrets, or of the configs, that the services have. */
+/** Returns the names of the secrets or configs that services reference. */
 function sourcesIn(root: ComposeNode, kind: string): ReadonlySet<string | undefined> {
   const services = memberOf(root, "services");
   const items = [...(services?.form === "mapping" ? services.members.values() : [])].flatMap((service) =>
@@ -195,7 +197,7 @@ function sourcesIn(root: ComposeNode, kind: string): ReadonlySet<string | undefi
   return new Set(items.map((item) => textOf(memberOf(item, "source") ?? item)));
 }
 
-/** Returns a service without its key `profiles`, or undefined if it has only other profiles. */
+/** Strips a service's `profiles` key, or returns undefined if none of its profiles is active. */
 function inProfiles(service: ComposeNode, active: readonly string[]): ComposeNode | undefined {
   const profiles = itemsOf(memberOf(service, "profiles")).map(textOf);
   const isActive = profiles.length === 0 || active.some((name) => name === "*" || profiles.includes(name));

@@ -1,9 +1,9 @@
-// The keys of a Compose file's service that say how many tasks it has, where they run, and how they are replaced (compose-spec, deploy.md).
+// Compose service keys for replicas, placement, restarts and rolling updates (compose-spec, deploy.md).
 
 import type { ServiceSpecInput } from "../../api/index.ts";
 import type { ComposeValue } from "./compose-value.ts";
 
-/** Reads a service's key `deploy`, and the older keys for the same things. */
+/** Reads a service's `deploy` section and its legacy equivalents. */
 export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Name"> {
   const deploy = service.get("deploy");
   const update = deploy?.get("update_config");
@@ -32,7 +32,7 @@ export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Nam
   };
 }
 
-/** Returns the value of a key in `deploy`, or else that of the older key. The call has read both. */
+/** Prefers a `deploy` key over its legacy equivalent. Unlike a plain `??`, both get marked as read. */
 export function firstOf(
   newer: ComposeValue | undefined,
   older: ComposeValue | undefined,
@@ -40,7 +40,7 @@ export function firstOf(
   return newer ?? older;
 }
 
-/** A cluster has real nodes of each platform, so weft emulates none. */
+/** Turns `platform` into placement constraints. weft schedules on native nodes and never emulates. */
 function platformOf(platform: ComposeValue | undefined): readonly string[] {
   const [os, architecture] = platform?.text().split("/") ?? [];
   return [
@@ -49,7 +49,7 @@ function platformOf(platform: ComposeValue | undefined): readonly string[] {
   ];
 }
 
-/** A job is a service whose tasks are not replaced after a success. */
+/** A job is treated as a service whose tasks are not restarted after succeeding. */
 function restartOf(service: ComposeValue, isJob: boolean): ServiceSpecInput["Restart"] {
   const policy = service.get("deploy")?.get("restart_policy");
   const older = service.get("restart")?.parse((text) => {

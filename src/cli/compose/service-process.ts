@@ -1,4 +1,4 @@
-// The keys of a Compose file's service that describe its programs.
+// Compose service keys that configure the container's process.
 
 import { existsSync } from "node:fs";
 import type { ServiceSpecInput } from "../../api/index.ts";
@@ -12,7 +12,7 @@ import { type Variables, variableIn } from "./interpolate.ts";
 import { firstOf } from "./service-deploy.ts";
 import { devicesOf } from "./service-volumes.ts";
 
-/** Returns the fields of a task's command, except for its arguments and mounts. */
+/** Builds a task's process configuration, excluding arguments and mounts. */
 export function processOf(service: ComposeValue, origin: StackOrigin) {
   const limits = service.get("deploy")?.get("resources")?.get("limits");
   const privileged = service.get("privileged");
@@ -48,13 +48,12 @@ function securityOptionOf(option: ComposeValue): readonly string[] {
   return [];
 }
 
-/** Reads `command` or `entrypoint`: a list, or a text with the quotes of a shell. No shell runs the text. */
+/** Reads `command` or `entrypoint`. A string is split with shell quoting but not run by a shell. */
 export function wordsOf(value: ComposeValue | undefined): string[] | undefined {
   if (value?.form !== "text") return value?.texts();
   return shellWords(value.text()) ?? value.refuse("a quote has no end");
 }
 
-/** Reads `healthcheck`. */
 export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Health"] {
   if (check === undefined) return undefined;
   const times = {
@@ -68,13 +67,13 @@ export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Hea
   const test = check.get("test");
   const [form, ...words] = test?.form === "text" ? ["CMD-SHELL", test.text()] : (test?.texts() ?? []);
   if (check.get("disable")?.flag() || form === "NONE") return { Args: [] };
-  if (form === undefined) return times; // the image has the test
+  if (form === undefined) return times; // use the image's test
   if (form === "CMD") return { Args: words, ...times };
   if (form === "CMD-SHELL") return { Args: ["/bin/sh", "-c", ...words], ...times };
   return check.refuse("its test should be a text, or a list that begins with CMD, CMD-SHELL or NONE");
 }
 
-/** The variables are sorted, so another order in the file replaces no task. */
+/** Sorts the variables so that reordering them in the file doesn't trigger a rolling update. */
 function environmentOf(service: ComposeValue, { variables }: StackOrigin): string[] {
   const inFiles = (service.get("env_file")?.items() ?? []).flatMap((item) =>
     variablesInFile(item, variables),
@@ -93,13 +92,13 @@ function variablesInFile(
   const isRaw = long?.get("format")?.oneOf("raw") === "raw";
   const read = (path: string) => {
     const text = isRequired || existsSync(path) ? readUserFile(path).toString() : "";
-    // For Docker's stacks and for `--env-file`, a value is the rest of its line.
+    // As in `docker stack deploy` and `--env-file`, the value is the rest of the line, verbatim.
     const pairs = text
       .split(/\r?\n/)
       .map((line) => line.trimStart())
       .filter((line) => line !== "" && !line.startsWith("#"))
       .map(splitAtEquals);
-    // Docker's stacks refuse a name with a space, as in `export A=b`. So such a file was written for Compose.
+    // `docker stack deploy` rejects lines like `export A=b`, so this file must use Compose's dotenv syntax.
     if (pairs.some(([name]) => /\s/.test(name))) return Object.entries(parseDotenv(text, path, variables));
     const [quoted] = pairs.find(([, value = ""]) => /^(["']).*\1$/.test(value)) ?? [];
     if (quoted !== undefined && !isRaw)
@@ -115,7 +114,7 @@ function ulimitOf([Name, limit]: readonly [string, ComposeValue]) {
   const numberOf = (key: string) => {
     const value =
       limit.form === "mapping" ? (limit.get(key) ?? limit.refuse("it needs soft and hard")) : limit;
-    return value?.text() === "-1" ? Number.MAX_SAFE_INTEGER : (value?.count() ?? 0); // no limit, as for --ulimit
+    return value?.text() === "-1" ? Number.MAX_SAFE_INTEGER : (value?.count() ?? 0); // unlimited, as in --ulimit
   };
   return { Name, Soft: numberOf("soft"), Hard: numberOf("hard") };
 }

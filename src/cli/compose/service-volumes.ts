@@ -1,11 +1,11 @@
-// The keys of a Compose file's service that put files into its containers.
+// Compose service keys for mounts, devices, secrets and configs.
 
 import type { ServiceSpecInput } from "../../api/index.ts";
 import { deviceOf, type Mount, mountOptionsOf, tmpfsMount } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
 
-/** Reads a service's keys `volumes`, `tmpfs` and `shm_size`. */
+/** Reads a service's `volumes`, `tmpfs` and `shm_size` keys. */
 export function mountsOf(service: ComposeValue, declarations: Declarations): Mount[] {
   const shared = service.get("shm_size")?.bytes();
   const mounts = [
@@ -13,8 +13,8 @@ export function mountsOf(service: ComposeValue, declarations: Declarations): Mou
     ...(shared === undefined ? [] : [tmpfsMount(`/dev/shm:size=${shared},mode=1777`)]),
     ...(service.get("volumes")?.items() ?? []).flatMap((item) => mountOf(item, declarations) ?? []),
   ];
-  const plain = (path = "") => path.replace(/(?<=.)\/+$/, ""); // another spelling must not replace the tasks
-  const byTarget = new Map(mounts.map((mount) => [plain(mount.Target), mount])); // as with Compose, the last one counts
+  const plain = (path = "") => path.replace(/(?<=.)\/+$/, ""); // a trailing slash must not trigger an update
+  const byTarget = new Map(mounts.map((mount) => [plain(mount.Target), mount])); // last one wins, as in Compose
   return Array.from(byTarget, ([Target, mount]) => ({
     ...mount,
     ...(mount.Source && { Source: plain(mount.Source) }),
@@ -41,7 +41,7 @@ function mountOf(item: ComposeValue, { volumes }: Declarations): Mount | undefin
 function longForm(item: ComposeValue): Mount {
   const Type = item.get("type")?.oneOf("volume", "bind", "tmpfs") ?? "volume";
   const [bind, volume, tmpfs] = [item.get("bind"), item.get("volume"), item.get("tmpfs")];
-  item.get("consistency"); // only Docker for Mac had a use for it
+  item.get("consistency"); // only ever used by Docker for Mac
   const size = tmpfs?.get("size")?.bytes();
   const mode = tmpfs?.get("mode")?.mode();
   const Options = {
@@ -70,7 +70,7 @@ function shortForm(text: string): Mount {
   return { Type, Source, Target, ...mountOptionsOf(Type, options) };
 }
 
-/** Reads a service's key `devices`. */
+/** Reads `devices` in short or long syntax. */
 export function devicesOf(devices: ComposeValue | undefined) {
   return devices?.items().flatMap((item) => {
     if (item.form !== "mapping") return item.parse(deviceOf) ?? [];
@@ -83,7 +83,7 @@ export function devicesOf(devices: ComposeValue | undefined) {
   });
 }
 
-/** Reads a service's key `secrets` or `configs`. */
+/** Resolves a service's `secrets` or `configs` against the top-level declarations. */
 export function secretsOf(
   service: ComposeValue,
   key: "secrets" | "configs",

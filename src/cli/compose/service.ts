@@ -10,7 +10,7 @@ import { mountsOf, secretsOf } from "./service-volumes.ts";
 
 type ContainerFields = NonNullable<ServiceSpecInput["Container"]>;
 
-/** Translates the service `key` of a Compose file (compose-spec, 05-services.md and deploy.md). */
+/** Translates one Compose service into a service spec (compose-spec, 05-services.md and deploy.md). */
 export function serviceOf(key: string, service: ComposeValue, declarations: Declarations): ServiceSpecInput {
   const networks = networksOf(key, service, declarations);
   const ports = service.get("ports");
@@ -40,7 +40,7 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
   };
 }
 
-/** A command without an image must not run on the files of a node by accident. */
+/** Requires an image or an explicit rootfs, so nothing runs on a node's filesystem by accident. */
 function rootOf(service: ComposeValue) {
   const [image, rootfs] = [service.get("image"), service.get("x-weft-rootfs")];
   if (image !== undefined) rootfs?.refuse("a service cannot have both an image and a rootfs");
@@ -82,13 +82,13 @@ function loggingOf(logging: ComposeValue | undefined): ContainerFields["LogConfi
   };
 }
 
-/** The networks that each node has for itself. */
+/** Predefined node-local networks. */
 const networkModes = ["host", "none", "bridge"];
 
 function networksOf(alias: string, service: ComposeValue, { networks }: Declarations): ContainerFields {
   const given = service.get("networks");
   const mode = service.get("network_mode");
-  // weft names the tasks, but others find the service by this name too.
+  // Task names are generated, so `container_name` only becomes a DNS alias for the service.
   const names = [alias, ...(service.get("container_name")?.texts() ?? [])];
   for (const link of service.get("links")?.items() ?? []) {
     const [name, other = name] = link.text().split(":");
@@ -122,7 +122,7 @@ function networksOf(alias: string, service: ComposeValue, { networks }: Declarat
   const [first = endpoint("default", service), ...others] = named.sort((a, b) =>
     a.Network < b.Network ? -1 : 1,
   );
-  // Files for Docker's stacks name the host's network as an external network.
+  // Docker stack files select host networking by declaring `host` as an external network.
   if (others.length === 0 && networkModes.includes(first.Network)) return { NetworkMode: first.Network };
   return { Networks: [first, ...others] };
 }

@@ -3,10 +3,10 @@ import type { ComposeValue } from "./compose-value.ts";
 const likeDocker = "Docker's stacks ignore it too";
 const onlyWindows = "only Docker on Windows has it";
 
-/** The keys that ask for what weft does anyway, or that only describe something. */
+/** Keys that are accepted silently because they are informational or match the default behavior. */
 const needless = ["expose", "ports.name", "ports.app_protocol"];
 
-/** The keys of a service without which it still does its work, and what the user should know about each. */
+/** Service keys that are safe to ignore, with the explanation to show in the warning. */
 const ignored = new Map(
   Object.entries({
     build: "each node needs the finished image",
@@ -33,7 +33,7 @@ const ignored = new Map(
   }),
 );
 
-/** What to write in place of some keys that are refused. */
+/** Suggested alternatives for unsupported keys. */
 const advice = new Map(
   Object.entries({
     include: "give each file to stack deploy with its own -c",
@@ -45,9 +45,9 @@ const advice = new Map(
 );
 
 /**
- * Reports the keys that the translation has not read. Keys that begin with `x-` are the user's own (compose-spec, 11-extension.md), unless
- * they begin with `x-weft-`. A
- * key that weft ignores gets one warning, because a large file may have it in each service.
+ * Reports keys that the translation never read. `x-` extension keys are allowed (compose-spec,
+ * 11-extension.md), except for unknown `x-weft-` keys. An ignored key produces a single warning, however many
+ * services use it.
  */
 export function reportUnsupported(unread: readonly ComposeValue[]): void {
   const keyOf = ({ path }: ComposeValue) => (path[0] === "services" ? path.slice(2).join(".") : "");

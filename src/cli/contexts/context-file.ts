@@ -3,33 +3,34 @@ import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import { messageOf, WeftError } from "../../core/index.ts";
 
-/** A daemon's address under a name. */
+/** A named daemon address. */
 export interface NamedContext {
   readonly Name: string;
-  /** As for `weft --host`. */
+  /** Same format as `weft --host`. */
   readonly Host: string;
   readonly Description: string;
 }
 
-/** The contexts that a user has created, and the name of the one that commands use. */
+/** The user's saved contexts and the name of the current one. */
 export interface ContextFile {
   readonly Current: string;
   readonly Contexts: readonly NamedContext[];
 }
 
-/** The context that always exists: the daemon that WEFT_HOST names, or this host's. */
+/** The built-in context, which points at WEFT_HOST or the local daemon. */
 export const defaultContext = "default";
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
-/** Reads the user's contexts. Throws INVALID_CONFIG, because a command must not go to another daemon than the user has chosen. */
+/** Reads the saved contexts. Throws INVALID_CONFIG rather than falling back to the wrong daemon. */
 export function readContexts(variables: Variables): ContextFile {
   const file = fileOf(variables);
   try {
     return checked(JSON.parse(readFileSync(file, "utf8")));
   } catch (cause) {
     const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
-    // After `su` or `sudo -u`, HOME may still be the folder of another user. But `sudo -E` leaves root's file in the user's own folder.
+    // After `su` or `sudo -u`, HOME may be another user's inaccessible directory, which is fine. An
+    // unreadable file, such as one left by `sudo -E`, is an error.
     if (code === "ENOENT" || code === "ENOTDIR" || (code === "EACCES" && !existsSync(file)))
       return { Current: defaultContext, Contexts: [] };
     const message = `cannot read the contexts in ${file} (${messageOf(cause)}): mend the file, or remove it`;
@@ -37,7 +38,7 @@ export function readContexts(variables: Variables): ContextFile {
   }
 }
 
-/** Replaces the user's contexts. A command that starts meanwhile reads the old or the new ones. */
+/** Writes the contexts atomically, so that concurrent commands never see a partial file. */
 export function writeContexts(variables: Variables, contexts: ContextFile): void {
   const file = fileOf(variables);
   const partial = `${file}.part-${process.pid}`;
@@ -50,7 +51,7 @@ function fileOf({ HOME = homedir(), XDG_CONFIG_HOME }: Variables): string {
   return join(XDG_CONFIG_HOME || join(HOME, ".config"), "weft/contexts.json");
 }
 
-/** Checks by hand, because zod would slow the start of every command. */
+/** Validates by hand, because loading zod would slow down CLI startup. */
 function checked(content: unknown): ContextFile {
   const { Current, Contexts } = Object(content);
   const isContext = (one: unknown) =>

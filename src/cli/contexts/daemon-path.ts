@@ -1,11 +1,11 @@
-// A path in a request means a file of the daemon's host. With a daemon elsewhere, the user may still think of this machine's files.
+// Paths in requests refer to the daemon's host, which is easy to forget when the daemon is remote.
 
 import { posix, resolve } from "node:path";
 import type { CliEnvironment } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { printable } from "../text/printable.ts";
 
-/** Returns what the user has to know about a path for a daemon on another host. `folder` is where the user works. */
+/** Flags a path for a remote daemon if it looks local. `folder` is the user's working directory. */
 export function remotePathRemark(
   path: string,
   folder: string,
@@ -14,7 +14,7 @@ export function remotePathRemark(
     const text = `${path} is on this machine, but the daemon is on another host: name an absolute path of that host, or send the file as a config or in an image`;
     return { level: "error", text };
   }
-  // Such a path usually comes from $PWD. But both machines may have this folder.
+  // A path under the working directory probably came from $PWD, but may exist on both machines, so only warn.
   if (folder === "/" || !`${path}/`.startsWith(`${folder}/`)) return undefined;
   return {
     level: "warning",
@@ -22,7 +22,7 @@ export function remotePathRemark(
   };
 }
 
-/** Returns the absolute path for a request. Throws UsageError for a relative path if the daemon is on another host. */
+/** Resolves a path for an API request. Throws UsageError if it is relative and the daemon is remote. */
 export function daemonPath(path: string, { cwd, isRemote, stderr }: CliEnvironment): string {
   if (!isRemote) return resolve(cwd(), path);
   const remark = remotePathRemark(path, cwd());

@@ -5,7 +5,10 @@ import { sshLine } from "../ssh/ssh-address.ts";
 import { commandPath } from "../weft-command.ts";
 import { defaultContext } from "./context-file.ts";
 
-/** Marks a command that acts on this machine without the API. If the user has selected another host, it refuses and shows the line for ssh. */
+/**
+ * Marks a command that bypasses the API and acts on this machine. If a remote daemon is selected, it fails
+ * and prints the equivalent ssh command.
+ */
 export function markLocalOnly(command: Command, { daemon }: CliContext): Command {
   return command.hook("preAction", (_command, action) => {
     const { address, contextName } = daemon;
@@ -21,7 +24,7 @@ export function markLocalOnly(command: Command, { daemon }: CliContext): Command
   });
 }
 
-/** Throws ExitError on other systems, where weft is only a client. */
+/** Throws ExitError on non-Linux systems, where weft is client-only. */
 export function requireLinux(command: Command): void {
   if (process.platform !== "linux")
     throw new ExitError(

@@ -7,10 +7,10 @@ import { connectionFailure } from "../ssh/ssh-failure.ts";
 import { type SshEnvironment, SshProcess } from "../ssh/ssh-process.ts";
 import { defaultContext, type NamedContext, readContexts } from "./context-file.ts";
 
-/** The address of this host's usual daemon. */
+/** Default address of the local daemon. */
 export const localHost = `unix://${socketPath(defaultFolders.run)}`;
 
-/** Reads the value of `--host`. Returns the path of a socket on this host, or another host. Throws UsageError. */
+/** Parses `--host` into a local socket path or an SSH address. Throws UsageError. */
 export function parseHost(host: string): string | SshAddress {
   if (host.startsWith("ssh://")) return parseSshAddress(host);
   if (!host.includes("/") && !host.endsWith(".sock"))
@@ -27,18 +27,18 @@ export function parseHost(host: string): string | SshAddress {
 }
 
 /**
- * The daemon that a command talks to, and the login by ssh that it may need. As with Docker, the first of these counts: `--host` or
- * `--context`, WEFT_HOST, WEFT_CONTEXT, and the context of `weft context use`.
+ * Selects the daemon for a command and owns the SSH connection, if any. Precedence follows Docker: `--host`
+ * or `--context`, then WEFT_HOST, WEFT_CONTEXT, and finally `weft context use`.
  */
 export class SelectedDaemon {
   /** The value of `--host`. */
   host: string | undefined;
   /** The value of `--context`. */
   context: string | undefined;
-  /** True if ssh must not ask the user. */
+  /** Disables interactive SSH prompts. */
   isBatch = false;
   readonly #environment: SshEnvironment;
-  /** Kept, so that `weft context use` in another terminal does not redirect a running command. */
+  /** Cached so that `weft context use` in another terminal can't redirect a running command. */
   #selected: NamedContext | undefined;
   #ssh: SshProcess | undefined;
   #connection: SshConnection | undefined;
@@ -47,7 +47,7 @@ export class SelectedDaemon {
     this.#environment = environment;
   }
 
-  /** The name of the selected context. It may not exist. Throws INVALID_CONFIG. */
+  /** Name of the selected context, which may not exist. Throws INVALID_CONFIG. */
   get contextName(): string {
     const { env } = this.#environment;
     if (this.host) return defaultContext;
@@ -56,14 +56,14 @@ export class SelectedDaemon {
     return env.WEFT_CONTEXT || readContexts(env).Current;
   }
 
-  /** The context that always exists. */
+  /** The built-in context. */
   get defaultContext(): NamedContext {
-    const { WEFT_HOST, WEFT_SOCKET } = this.#environment.env; // WEFT_SOCKET is the former name
+    const { WEFT_HOST, WEFT_SOCKET } = this.#environment.env; // WEFT_SOCKET is the legacy name
     const Host = this.host || WEFT_HOST || WEFT_SOCKET || localHost;
     return { Name: defaultContext, Host, Description: "This host, or what WEFT_HOST names" };
   }
 
-  /** Returns a context. Throws UsageError if there is none with this name. */
+  /** Looks up a context by name. Throws UsageError if it doesn't exist. */
   find(name: string): NamedContext {
     if (name === defaultContext) return this.defaultContext;
     const found = readContexts(this.#environment.env).Contexts.find(({ Name }) => Name === name);
@@ -71,34 +71,34 @@ export class SelectedDaemon {
     throw new UsageError(`context ${JSON.stringify(name)} does not exist: see weft context ls`);
   }
 
-  /** The path of the daemon's socket on this host, or the daemon's host. Throws UsageError and INVALID_CONFIG. */
+  /** A local socket path or an SSH address. Throws UsageError or INVALID_CONFIG. */
   get address(): string | SshAddress {
     if (this.host !== undefined) return parseHost(this.host);
     this.#selected ??= this.find(this.contextName);
     return parseHost(this.#selected.Host);
   }
 
-  /** How a client reaches the daemon. Only its first request starts ssh. */
+  /** Connection options for a client. SSH is not started until the first request. */
   get clientOptions(): ClientOptions {
     const { address } = this;
     if (typeof address === "string") return { socketPath: address };
     return { name: sshAddressText(address), connect: () => this.connectionTo(address).connect() };
   }
 
-  /** Logs in at the first call. `address` is {@link address}. */
+  /** Returns the shared SSH connection, opening it on first use. `address` must be {@link address}. */
   connectionTo(address: SshAddress): SshConnection {
     this.#ssh ??= new SshProcess(address, connectCommand(address), this.#environment, this.isBatch);
     this.#connection ??= new SshConnection(this.#ssh);
     return this.#connection;
   }
 
-  /** Throws SSH_FAILED when the ssh that runs has ended. Never returns. For a command that waits without a request. */
+  /** Rejects with SSH_FAILED when SSH exits, so idle commands notice a disconnect. Never resolves. */
   async untilBroken(): Promise<never> {
     if (this.#ssh === undefined) return new Promise(() => {});
     throw connectionFailure(this.#ssh.address, await this.#ssh.ended);
   }
 
-  /** Ends ssh, if it runs. */
+  /** Stops the SSH process, if any. */
   close(): void {
     this.#ssh?.close();
   }

@@ -1,6 +1,6 @@
 import { messageOf } from "../../core/index.ts";
 
-/** Names the socket on which systemd receives messages from a service of Type=notify (sd_notify(3)). */
+/** Environment variable with systemd's notification socket for Type=notify units (sd_notify(3)). */
 const socketVariable = "NOTIFY_SOCKET";
 
 /** Reports the daemon's state to the service manager that started it. Does nothing if there is none. */
@@ -14,8 +14,8 @@ export class ServiceManager {
   }
 
   /**
-   * Finds the service manager in `env` and removes its variable, so that child processes do not send messages for the
-   * daemon. Calls `onError` when a message cannot be sent.
+   * Reads NOTIFY_SOCKET and removes it from `env`, so that child processes can't send notifications on the
+   * daemon's behalf. Calls `onError` if a notification fails.
    */
   static async of(
     env: Record<string, string | undefined>,

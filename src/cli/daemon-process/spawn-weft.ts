@@ -4,10 +4,7 @@ import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { signalStatus } from "../failures.ts";
 
-/**
- * Starts weft as a child process. `netns` is the path of the network namespace to start it in; the default is this
- * process's own. Throws KernelError if the namespace does not exist.
- */
+/** Spawns weft in the network namespace at `netns`, if given. Throws KernelError if it is missing. */
 export async function spawnWeft(
   args: readonly string[],
   netns: string | undefined,
@@ -20,7 +17,7 @@ export async function spawnWeft(
   return inNetnsAt(netns, start);
 }
 
-/** Waits for the end of a child process. Returns its exit status as a shell reports it. */
+/** Waits for a child process and returns its exit code, or 128 + n if killed by signal n. */
 export function endOf(child: ChildProcess): Promise<number> {
   return new Promise((resolve, reject) => {
     child.once("error", reject);
@@ -28,23 +25,23 @@ export function endOf(child: ChildProcess): Promise<number> {
   });
 }
 
-/** What a daemon reports to the process that started it: that it is ready, or why it cannot start. */
+/** The daemon's startup result, as reported to its parent process. */
 export type Readiness =
   | { readonly pid: number; readonly warnings: readonly string[] }
   | { readonly error: string };
 
-/** Holds the number of the file descriptor on which a daemon reports its readiness. */
+/** Environment variable with the fd on which the daemon reports readiness. */
 const readyVariable = "WEFT_READY_FD";
 
 export interface SpawnedDaemon {
   readonly child: ChildProcess;
-  /** Resolves with the exit status. */
+  /** Resolves with the exit code. */
   readonly ended: Promise<number>;
-  /** Resolves with undefined if the daemon ended without a report. */
+  /** Resolves with undefined if the daemon exits without reporting. */
   readonly readiness: Promise<Readiness | undefined>;
 }
 
-/** Starts `weft daemon` in a session of its own. `output` is the standard output and error of the daemon. */
+/** Starts `weft daemon` in a new session, with stdout and stderr directed to `output`. */
 export async function spawnDaemon(
   args: readonly string[],
   netns: string | undefined,
@@ -52,17 +49,17 @@ export async function spawnDaemon(
 ): Promise<SpawnedDaemon> {
   const child = await spawnWeft(["daemon", ...args], netns, {
     detached: true,
-    cwd: "/", // The daemon must not keep another directory busy.
+    cwd: "/", // avoid keeping the caller's directory busy
     stdio: [output === "inherit" ? "inherit" : "ignore", output, output, "pipe"],
     env: { ...process.env, [readyVariable]: "3" },
   });
   const ended = endOf(child);
-  ended.catch(() => {}); // The caller may wait for the readiness first.
-  // Descriptor 3 is a pipe, as the options say.
+  ended.catch(() => {}); // the caller may await `readiness` first
+  // Safe cast: fd 3 is configured as a pipe above.
   return { child, ended, readiness: text(child.stdio[3] as Readable).then(parseReadiness) };
 }
 
-/** Reports the readiness of this daemon to the process that started it with {@link spawnDaemon}. */
+/** Reports the daemon's readiness to the parent that started it with {@link spawnDaemon}. */
 export class ReadinessReport {
   #fd: number | undefined;
 
@@ -71,14 +68,14 @@ export class ReadinessReport {
     this.#fd = fd === undefined || !/^\d+$/.test(fd) ? undefined : Number(fd);
   }
 
-  /** Sends the report. Does nothing if there was one before, or if nobody waits for it. */
+  /** Sends the report at most once. Does nothing if no parent is waiting. */
   send(readiness: Readiness): void {
     if (this.#fd === undefined) return;
     try {
       writeSync(this.#fd, JSON.stringify(readiness));
       closeSync(this.#fd);
     } catch {
-      // The process that started this daemon has ended.
+      // The parent process has exited.
     }
     this.#fd = undefined;
   }
@@ -95,6 +92,6 @@ function parseReadiness(report: string): Readiness | undefined {
       ? { error: readiness.error }
       : undefined;
   } catch {
-    return undefined; // The daemon ended without a whole report. The caller finds the cause in its log.
+    return undefined; // missing or truncated report; the caller checks the daemon's log
   }
 }

@@ -10,13 +10,13 @@ import { detachSequence } from "./input-forwarder.ts";
 import { SignalForwarder } from "./signal-forwarder.ts";
 
 export interface AttachOptions {
-  /** False if standard input is not forwarded. */
+  /** Whether to forward stdin. */
   readonly input: boolean;
-  /** Keys in the form that {@link detachSequence} reads. */
+  /** See {@link detachSequence} for the format. */
   readonly detachKeys: string | undefined;
 }
 
-/** `weft attach`: connects this process to a running command. */
+/** Implements `weft attach`: connects the CLI's stdio to a running container. */
 export async function attach(context: CliContext, name: string, options: AttachOptions): Promise<void> {
   if (!context.isRemote)
     requireRoot(
@@ -41,8 +41,8 @@ export async function attach(context: CliContext, name: string, options: AttachO
 }
 
 /**
- * `weft run` without --detach: creates a sandbox, connects to its command before the command starts, and ends with the
- * command's exit status. The command belongs to the daemon, which continues to manage it if this process is killed.
+ * Implements foreground `weft run`: creates a container, attaches before it starts, and exits with its exit
+ * code. The daemon owns the container and keeps managing it if the CLI is killed.
  */
 export async function runInForeground(
   context: CliContext,
@@ -67,7 +67,7 @@ export async function runInForeground(
       await followCommand(context, containerConsole, signals, { input, detachKeys, start: true });
     } catch (error) {
       if (error instanceof ExitError && !signals.isCancelled) throw error;
-      // The command did not start. As with --detach, no sandbox is left.
+      // The container failed to start. Remove it, as --detach would.
       await client.removeContainer(Id, { force: true }).catch(async (removal: unknown) => {
         if (!isWeftError(removal, "CONTAINER_NOT_FOUND")) await context.printError(removal);
       });
@@ -78,7 +78,7 @@ export async function runInForeground(
   }
 }
 
-/** Throws ROOT_REQUIRED with `message` unless this process is root: only root may connect to containers. */
+/** Throws ROOT_REQUIRED with `message` unless running as root. */
 export function requireRoot({ isRoot }: CliEnvironment, message: string): void {
   if (!isRoot()) throw new WeftError("ROOT_REQUIRED", message);
 }
@@ -89,15 +89,15 @@ export function requireTerminal({ terminals }: CliEnvironment, isInteractive: bo
 }
 
 interface CommandOptions {
-  /** False if standard input is not forwarded. */
+  /** Whether to forward stdin. */
   readonly input: boolean;
-  /** The keys that detach, as {@link detachSequence} returns them. */
+  /** The detach key sequence, parsed by {@link detachSequence}. */
   readonly detachKeys: Uint8Array;
-  /** True if the command waits to be started. */
+  /** Whether to start the container after attaching. */
   readonly start: boolean;
 }
 
-/** Follows a sandbox's command as followProcess() does: by its monitor's socket, or by a channel if that is on another host. */
+/** Runs `followProcess` on a container, via the conmon socket if local or a channel if remote. */
 async function followCommand(
   context: CliContext,
   containerConsole: ContainerConsole,
@@ -116,13 +116,13 @@ async function followCommand(
   }
 }
 
-/** Returns what connects to a command on this host. That connection outlives a restart of the daemon. */
+/** Returns a function that attaches directly to conmon, so the session survives a daemon restart. */
 async function localCommand(
   context: CliContext,
   containerConsole: ContainerConsole,
   start: boolean,
 ): Promise<(size: TerminalSize) => AttachedProcess> {
-  // Loaded only here, because it loads a native library that other commands do not need.
+  // Loaded lazily, because it pulls in a native library that other commands don't need.
   const { CommandStreams, resizeTerminal } = await import("../../runtime/command-streams.ts");
   const { Id, Tty, Socket, Control } = containerConsole;
   const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
@@ -132,7 +132,7 @@ async function localCommand(
     const waiting = new AbortController();
     const waitingClient = new WeftClient({ ...context.clientOptions, signal: waiting.signal });
     const exitStatus = exitStatusOf(waitingClient, containerConsole, start);
-    exitStatus.catch(() => {}); // A user who detaches does not ask for it.
+    exitStatus.catch(() => {}); // never awaited if the user detaches
     return {
       input: streams.input,
       output: () => streams.output(),
@@ -147,12 +147,12 @@ async function localCommand(
   };
 }
 
-/** How long to wait before the next request to a daemon that does not answer, in ms. */
+/** Retry interval while the daemon is unreachable. */
 const daemonReturnCheckMs = 100;
 
 /**
- * Waits for the end of a command, also while the daemon restarts. Returns the exit status, or null if it is unknown.
- * Starts the command first if `start` is true.
+ * Waits for a container to exit, even across daemon restarts, and returns its exit code or null if unknown.
+ * Starts the container first if `start` is true.
  */
 async function exitStatusOf(
   client: WeftClient,
@@ -176,6 +176,6 @@ function exitStatusIn(file: string): number | undefined {
   try {
     return Number(readFileSync(file, "utf8"));
   } catch {
-    return undefined; // The command still runs.
+    return undefined; // still running
   }
 }

@@ -4,23 +4,22 @@ import { ExitError, signalStatus } from "../failures.ts";
 import { InputForwarder } from "./input-forwarder.ts";
 import type { SignalForwarder } from "./signal-forwarder.ts";
 
-/** How {@link followProcess} treats a process. */
 export interface FollowOptions {
-  /** False if standard input is not forwarded. */
+  /** Whether to forward stdin. */
   readonly input: boolean;
   readonly hasTerminal: boolean;
-  /** The keys that detach, as detachSequence() returns them. Without them, the user cannot detach. */
+  /** The detach key sequence, parsed by detachSequence(). If omitted, detach keys are disabled. */
   readonly detachKeys?: Uint8Array;
-  /** True if this command starts the process. False if it only looks on. */
+  /** True if the CLI starts the process (run, exec), false if it only attaches. */
   readonly isOwn: boolean;
-  /** Set if the process ends when this command leaves it. */
+  /** Set if the process is terminated when the CLI disconnects. */
   readonly endsOnLeave?: true;
 }
 
 /**
- * Prints a process's output and forwards input and signals to it until it ends. Throws ExitError with the exit status
- * unless that is 0. Returns early if the user detaches. For `weft attach` to a command with a terminal, a signal
- * detaches too: such a command gets its interrupts as keys. `connect` gets the size of this process's terminal.
+ * Streams a process's output and forwards input and signals until it exits or the user detaches. Throws
+ * ExitError for a nonzero exit code. With `weft attach` to a container with a TTY, signals detach instead,
+ * since interrupts reach it as keystrokes. `connect` receives the local terminal size.
  */
 export async function followProcess(
   context: CliContext,
@@ -44,7 +43,8 @@ export async function followProcess(
     ? new InputForwarder(stdin, process.input, { detachKeys, onDetach, isRaw: hasTerminal })
     : undefined;
   if (hasTerminal) stdout.on("resize", resize);
-  // main.ts ends weft when the reader of its output is gone, as in `weft run … | head -1`. Here the process must end too.
+  // main.ts exits on EPIPE, as in `weft run … | head -1`. Override that, because the process must be stopped
+  // too.
   if (isOwn) stdout.removeAllListeners("error").on("error", () => {});
   try {
     inputForwarder?.start();

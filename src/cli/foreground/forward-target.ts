@@ -4,11 +4,11 @@ import { isWeftError, WeftError } from "../../core/index.ts";
 import { noSuchTask } from "../commands/own-task.ts";
 import type { CliContext } from "../context.ts";
 
-/** Node's HTTP/2 takes a thousand resets in a burst for an attack (CVE-2023-44487), and closes the channel with all its connections. */
+/** Node treats a burst of 1,000 HTTP/2 resets as an attack (CVE-2023-44487) and closes the session. */
 const resetsPerChannel = 500;
 const leastIdDigits = 4;
 
-/** The service, task or sandbox to which `weft port-forward` connects. All connections share one channel, until that fails. */
+/** The target of `weft port-forward`. Connections share one channel, which is reopened on failure. */
 export class ForwardTarget {
   readonly #context: Pick<CliContext, "print">;
   #name: string;
@@ -17,7 +17,7 @@ export class ForwardTarget {
   #channel: Promise<Channel> | undefined;
   #resets = 0;
   #peer = "";
-  /** Set by the first channel. A sandbox must not get the connections of a service that has gone. */
+  /** Fixed on first connect, so a removed service's traffic never goes to a same-named container. */
   #kind: "task" | "container" | undefined;
 
   constructor(context: Pick<CliContext, "clientOptions" | "print">, name: string) {
@@ -26,13 +26,13 @@ export class ForwardTarget {
     this.#client = new WeftClient({ ...context.clientOptions, signal: this.#closing.signal });
   }
 
-  /** Opens the channel, and returns what is at its other end. Throws the daemon's errors. */
+  /** Opens the channel and returns a description of the remote container. Throws API errors. */
   async open(): Promise<string> {
     this.#peer = (await this.#current()).peer;
     return this.#peer;
   }
 
-  /** Connects to a port. If the task has ended or its node is lost, it asks the daemon for another one. Throws the daemon's errors. */
+  /** Connects to a port, failing over to another task if the current one is gone. Throws API errors. */
   async connect(port: number): Promise<Duplex> {
     const opening = this.#current();
     const channel = await opening;
@@ -46,12 +46,12 @@ export class ForwardTarget {
     }
   }
 
-  /** Notes that a connection was reset. After many, new connections get a new channel, and the others keep theirs. */
+  /** Counts a reset. At the limit, switches to a new channel and lets existing connections drain. */
   noteReset(): void {
     if (++this.#resets % resetsPerChannel !== 0) return;
     this.#channel?.then(
       (channel) => channel.end(),
-      () => {}, // whoever waits for the channel gets the error
+      () => {}, // callers awaiting the channel get the error
     );
     this.#channel = undefined;
   }
@@ -71,7 +71,7 @@ export class ForwardTarget {
     return this.#channel;
   }
 
-  /** Asks for a task first, because the name `db` may also be the beginning of a sandbox's id. */
+  /** Tries tasks first, because a service name like `db` could also be a container ID prefix. */
   async #openFirst(): Promise<Channel> {
     try {
       this.#kind = "task";
@@ -90,7 +90,7 @@ export class ForwardTarget {
     }
   }
 
-  /** A name such as `db` may be the beginning of any sandbox's id. */
+  /** Rejects short ID prefixes, since a name like `db` could match an unrelated container's ID. */
   async #openContainer(): Promise<Channel> {
     if (/^[0-9a-f]+$/.test(this.#name)) {
       const { Name } = await this.#client.container(this.#name);

@@ -4,15 +4,15 @@ import { write } from "../context.ts";
 import { UsageError } from "../failures.ts";
 
 export interface InputOptions {
-  /** The keys that detach, as {@link detachSequence} returns them. They work only if `stdin` is a terminal. */
+  /** The detach key sequence from {@link detachSequence}. Only used if `stdin` is a terminal. */
   readonly detachKeys: Uint8Array | undefined;
-  /** Called when the user has typed the keys, or when the terminal is gone. */
+  /** Called when the user types the detach keys or the terminal hangs up. */
   readonly onDetach: () => void;
-  /** True if the command has a terminal. This process's terminal then passes on every key at once. */
+  /** Puts the local terminal in raw mode. Set when the container has a TTY. */
   readonly isRaw: boolean;
 }
 
-/** Forwards standard input to an attached command until the user types the keys that detach. */
+/** Forwards stdin to an attached process until the user types the detach keys. */
 export class InputForwarder {
   readonly #stdin: Readable;
   readonly #terminal: ReadStream | undefined;
@@ -29,7 +29,7 @@ export class InputForwarder {
     this.#filter = this.#terminal && detachKeys && new DetachFilter(detachKeys);
     this.#onDetach = onDetach;
     this.#isRaw = this.#terminal !== undefined && isRaw;
-    // Writes to a command that has ended fail. #onData handles that.
+    // Writes fail once the process exits. #onData handles that.
     target.on("error", () => {});
   }
 
@@ -40,7 +40,7 @@ export class InputForwarder {
     this.#stdin.on("end", this.#onEnd);
   }
 
-  /** Stops, and restores the terminal. May be called without {@link start}. */
+  /** Stops forwarding and restores the terminal mode. Safe to call without {@link start}. */
   close(): void {
     this.#isClosed = true;
     this.#stdin.off("data", this.#onData);
@@ -62,12 +62,12 @@ export class InputForwarder {
       () => false,
     );
     if (isDetached) this.#onDetach();
-    // After the command has ended, weft still reads a terminal, so that the user can detach during a restart.
+    // Keep reading a terminal after the process exits, so that the user can detach during a restart.
     else if ((isWritten || this.#terminal !== undefined) && !this.#isClosed) this.#stdin.resume();
   };
 }
 
-/** Returns the bytes of a key sequence such as `ctrl-p,ctrl-q` (Docker's default) or `ctrl-a,d`. Throws UsageError. */
+/** Parses a key sequence such as `ctrl-p,ctrl-q` (Docker's default) into bytes. Throws UsageError. */
 export function detachSequence(text = "ctrl-p,ctrl-q"): Uint8Array {
   const bytes = text.split(",").map((key) => {
     const control = /^ctrl-([a-z@[\\\]^_])$/.exec(key)?.[1];
@@ -80,17 +80,17 @@ export function detachSequence(text = "ctrl-p,ctrl-q"): Uint8Array {
   return Uint8Array.from(bytes);
 }
 
-/** Finds a key sequence in typed input, also when the sequence is spread over several chunks. */
+/** Detects the detach sequence in terminal input, even when it spans several chunks. */
 export class DetachFilter {
   readonly #sequence: Uint8Array;
-  /** Number of keys at the end of the input that match the beginning of the sequence. The filter holds them back. */
+  /** Length of the partial match so far. These bytes are withheld until the match fails or completes. */
   #matched = 0;
 
   constructor(sequence: Uint8Array) {
     this.#sequence = sequence;
   }
 
-  /** Returns the input for the command. `isDetached` is true if the sequence is complete. */
+  /** Returns the bytes to forward, and whether the detach sequence was completed. */
   read(typed: Uint8Array): { readonly input: Uint8Array; readonly isDetached: boolean } {
     const input: number[] = [];
     for (const byte of typed) {
@@ -102,7 +102,7 @@ export class DetachFilter {
     return { input: Uint8Array.from(input), isDetached: false };
   }
 
-  /** Returns the length of the longest end of `held` with which the sequence begins. */
+  /** Returns the length of the longest suffix of `held` that is a prefix of the sequence. */
   #longestMatch(held: readonly number[]): number {
     for (let length = Math.min(held.length, this.#sequence.length); length > 0; length--) {
       const end = held.slice(held.length - length);

@@ -8,9 +8,9 @@ const listenFailures: Readonly<Record<string, string>> = {
   EADDRNOTAVAIL: "this machine does not have the address",
 };
 
-/** Lets a server listen on a TCP port of this machine, and returns it. Throws ExitError. */
+/** Starts `server` on a local TCP port and returns it. Throws ExitError on failure. */
 export async function listenOn(server: Server, host: string, port: number): Promise<Server> {
-  // Without ipv6Only, `[::]` would also open the port at every address of IPv4.
+  // Without ipv6Only, `[::]` would also listen on all IPv4 addresses.
   await once(server.listen({ host, port, ipv6Only: isIP(host) === 6 }), "listening").catch(
     (cause: NodeJS.ErrnoException) => {
       const reason = listenFailures[cause.code ?? ""] ?? cause.message;
@@ -20,12 +20,12 @@ export async function listenOn(server: Server, host: string, port: number): Prom
   return server;
 }
 
-/** Returns where a server of {@link listenOn} listens. */
+/** Returns the bound address of a server started by {@link listenOn}. */
 export function addressOf(server: Server): AddressInfo {
   return server.address() as AddressInfo; // it listens on a TCP port
 }
 
-/** Returns the same as text, such as `[::1]:8080`. */
+/** Formats a server's bound address, such as `[::1]:8080`. */
 export function placeOf(server: Server): string {
   const { address, family, port } = addressOf(server);
   return family === "IPv6" ? `[${address}]:${port}` : `${address}:${port}`;

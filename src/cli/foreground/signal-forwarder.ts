@@ -2,7 +2,7 @@ import { ExitError, signalStatus } from "../failures.ts";
 
 const forwardedSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2"] as const;
 
-/** Forwards this process's signals to a command. A signal that arrives before {@link forwardTo} cancels the start. */
+/** Forwards the CLI's signals to a process. A signal before {@link forwardTo} cancels startup. */
 export class SignalForwarder {
   #target: ((signal: NodeJS.Signals) => void) | undefined;
   #earlySignal: NodeJS.Signals | undefined;
@@ -15,18 +15,18 @@ export class SignalForwarder {
     for (const signal of forwardedSignals) process.on(signal, this.#onSignal);
   }
 
-  /** True if a signal has cancelled the start. */
+  /** Whether a signal arrived before forwarding began. */
   get isCancelled(): boolean {
     return this.#earlySignal !== undefined;
   }
 
-  /** Calls `target` with each signal from now on. Throws ExitError if a signal has cancelled the start. */
+  /** Starts forwarding signals to `target`. Throws ExitError if a signal has already arrived. */
   forwardTo(target: (signal: NodeJS.Signals) => void): void {
     if (this.#earlySignal !== undefined) throw new ExitError(signalStatus(this.#earlySignal));
     this.#target = target;
   }
 
-  /** Gives the signals their usual effect again. */
+  /** Restores default signal handling. */
   close(): void {
     for (const signal of forwardedSignals) process.off(signal, this.#onSignal);
   }

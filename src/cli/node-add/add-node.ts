@@ -16,17 +16,17 @@ import {
 import { reachedAddress } from "./reached-address.ts";
 import { RootShell } from "./root-shell.ts";
 
-/** What `weft node add` is to do with a host. */
+/** Options for `weft node add`. */
 export interface AddOptions extends InstallOptions {
-  /** `first` makes a new cluster. The others join the cluster of the selected daemon. */
+  /** `first` creates a new cluster. Other roles join the selected daemon's cluster. */
   readonly role: "first" | NodeRole;
   readonly wireguardPort: number | undefined;
   readonly advertiseAddr: string | undefined;
 }
 
 /**
- * Installs weft on a host, starts it, and makes the host a node. Returns the node. Each step first looks at what is there, so a second
- * run finishes the work of one that has failed. Throws HOST_SETUP, SSH_FAILED, and the errors of both daemons.
+ * Installs and starts weft on a host, adds it to the cluster, and returns the node. Every step is idempotent,
+ * so rerunning resumes after a failure. Throws HOST_SETUP, SSH_FAILED, or an error from either daemon.
  */
 export async function addNode(context: CliContext, address: SshAddress, options: AddOptions): Promise<Node> {
   const { role } = options;
@@ -43,7 +43,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
 
     const connection = shell.becomeConnection();
     const daemon = new WeftClient({ name: sshAddressText(address), connect: () => connection.connect() });
-    const { NodeId, NodeRole } = await daemon.info(); // a daemon that was down has not told them yet
+    const { NodeId, NodeRole } = await daemon.info(); // the daemon may have been down during inspection
     refuseOtherCluster(address, { NodeId, NodeRole }, nodes);
     await warnOfFindings(context, daemon, address);
     if (NodeId !== undefined) await warnOfUnusedOptions(context, address, options);
@@ -62,7 +62,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
       ));
     const node = await readyNode(context.client, id);
     if (role !== "manager" || node.Role === role) return node;
-    // The id is only the host's word, so weft does not make that node a manager.
+    // Don't promote automatically: the node ID is self-reported, so it could belong to another node.
     throw new WeftError(
       "IN_CLUSTER",
       `${address.host} says that it is the worker ${node.Hostname}: if that is true, run weft node promote ${node.Hostname}`,
@@ -72,7 +72,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
   }
 }
 
-/** Comes first, so that a host stays untouched if there is no cluster to join. */
+/** Called first, so that the host is left untouched if there is no cluster to join. */
 async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonly Node[]> {
   try {
     return await client.nodes();
@@ -86,7 +86,7 @@ async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonl
   }
 }
 
-/** `nodes` are those of the cluster to join. Without them, the host should be the manager of its own cluster. */
+/** Throws if the host is in a cluster other than `nodes`. With --init, it may already be a manager. */
 function refuseOtherCluster(
   address: SshAddress,
   { NodeId, NodeRole }: Membership,
@@ -119,7 +119,7 @@ function warnOfUnusedOptions(
   );
 }
 
-/** Leaves out what the daemon finds about its cluster, which is about to change. */
+/** Prints doctor warnings, skipping cluster checks because membership is about to change. */
 async function warnOfFindings(context: CliContext, daemon: WeftClient, { host }: SshAddress): Promise<void> {
   const findings = (await daemon.doctor()).filter(
     ({ Code, Level }) => (Level === "problem" || Level === "warning") && !isClusterCheck(Code),
@@ -133,7 +133,7 @@ async function createCluster(
   address: SshAddress,
   { wireguard, wireguardPort, advertiseAddr }: AddOptions,
 ): Promise<void> {
-  // Without WireGuard, the address has to be on one of the host's links, so the daemon knows best.
+  // Without WireGuard, the address must be on a local interface, so let the daemon choose it.
   const AdvertiseAddr =
     advertiseAddr ?? (wireguard ? await reachedAddress(address, context.environment) : undefined);
   const { Warnings = [] } = await daemon.initCluster({
@@ -153,7 +153,7 @@ async function requireWireguard(manager: WeftClient, address: SshAddress): Promi
   );
 }
 
-/** Joins with a single-use token, which never appears in a command line or a file. Returns the new node's id. */
+/** Joins with a single-use token that never appears in argv or on disk. Returns the new node's ID. */
 async function join(
   context: CliContext,
   daemon: WeftClient,
@@ -161,7 +161,8 @@ async function join(
   role: NodeRole,
   { advertiseAddr, wireguardPort }: AddOptions,
 ): Promise<string> {
-  // Hosts join at a manager's address, before they have WireGuard. The cluster finds a worker's address by itself.
+  // Managers need a reachable address, since hosts join before WireGuard is up. Worker addresses are
+  // auto-detected.
   const isSought = role === "manager" && (await context.client.cluster()).WireguardSubnet !== undefined;
   const AdvertiseAddr =
     advertiseAddr ?? (isSought ? await reachedAddress(address, context.environment) : undefined);
@@ -175,7 +176,10 @@ async function join(
   return NodeId;
 }
 
-/** Returns a node when it is ready, or as it is after 30 s. A manager that an upgrade has restarted first has to find its quorum. */
+/**
+ * Waits up to 30 s for the node to be ready, then returns it either way. Tolerates NO_QUORUM, since an
+ * upgrade may have just restarted the manager.
+ */
 async function readyNode(manager: WeftClient, id: string): Promise<Node> {
   const isReady = () =>
     manager.node(id).then(

@@ -3,30 +3,33 @@ import { localHost } from "../contexts/selected-daemon.ts";
 import type { RootShell } from "./root-shell.ts";
 import { programFile } from "./weft-package.ts";
 
-/** Packages wait here, on the disk that gets them. /tmp may be small, or may forbid programs. */
+/** Packages are staged on the destination filesystem, because /tmp may be small or mounted noexec. */
 export const stagingPrefix = "/usr/lib/weft-staging.";
 
-/** Makes a script wait for an installation that has outlived its connection. Whoever can open the file can hold the lock, so only root can. */
+/**
+ * Shell snippet that waits for any install still running after a dropped connection. The lock file is
+ * root-only, because anyone who can open it can hold the lock.
+ */
 export const takeInstallLock = `umask 077; exec 9> /run/weft-install.lock; umask 022
   flock --wait 600 9 || { echo "another installation has held /run/weft-install.lock for ten minutes"; exit 1; }`;
 
-/** What a daemon's `weft info` says about its cluster. */
+/** Cluster membership as reported by `weft info`. */
 export interface Membership {
   readonly NodeId?: string | undefined;
   readonly NodeRole?: string | undefined;
 }
 
-/** What `weft node add` has found on a host. */
+/** The state of a host before `weft node add` changes it. */
 export interface InspectedHost {
-  /** As Debian names it, such as amd64. */
+  /** Debian architecture name, such as amd64. */
   readonly architecture: string;
   readonly freeBytes: number;
   readonly hasApt: boolean;
   /** Whether dpkg owns weft's files. */
   readonly hasDeb: boolean;
-  /** The version of a weft that is completely installed. */
+  /** Undefined unless weft is fully installed. */
   readonly version: string | undefined;
-  /** Empty unless the host's daemon runs, and is in a cluster. */
+  /** Empty unless the daemon is running and in a cluster. */
   readonly membership: Membership;
 }
 
@@ -43,10 +46,10 @@ const script = `
   echo "unit=$(systemctl is-active weft.service)"
   echo "info=$(weft --host ${localHost} info --format json 2> /dev/null)"`;
 
-/** Looks at a host, and removes what an earlier run has left. Throws HOST_SETUP if weft cannot be installed there, and SSH_FAILED. */
+/** Inspects a host and removes stale staging files. Throws HOST_SETUP if unsuitable, or SSH_FAILED. */
 export async function inspectHost(shell: Pick<RootShell, "host" | "run">): Promise<InspectedHost> {
   const refuse = (why: string) => new WeftError("HOST_SETUP", `${shell.host} ${why}`);
-  // The test of sd_booted(3).
+  // Same check as sd_booted(3).
   if ((await shell.run("look for systemd", "test ! -d /run/systemd/system || echo yes")) !== "yes")
     throw refuse("does not run Linux with systemd: install weft by hand, and start it with `weft up`");
   const output = await shell.run("inspect the system", script);
@@ -70,7 +73,7 @@ export async function inspectHost(shell: Pick<RootShell, "host" | "run">): Promi
   };
 }
 
-/** Reads the output of `weft --version`. */
+/** Parses the output of `weft --version`. */
 export function versionIn(output: string): string | undefined {
   return /^weft version (\S+)$/m.exec(output)?.[1];
 }

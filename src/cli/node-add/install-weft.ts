@@ -8,33 +8,32 @@ import { type InspectedHost, stagingPrefix, takeInstallLock, versionIn } from ".
 import type { RootShell } from "./root-shell.ts";
 import { isOlder, programFile, programFolder, type WeftPackage } from "./weft-package.ts";
 
-/** What the user wants installed. */
 export interface InstallOptions {
-  /** Undefined if the user has named none, and this weft cannot copy itself. */
+  /** Undefined if --package wasn't given and the local installation can't be copied. */
   readonly source: WeftPackage | undefined;
-  /** Replace also the same or a newer version. */
+  /** Install even if the host has the same or a newer version. */
   readonly reinstall: boolean;
-  /** Install although `weft doctor` finds problems. */
+  /** Install even if `weft doctor` finds problems. */
   readonly ignoreProblems: boolean;
   /** Whether the host's cluster uses WireGuard. */
   readonly wireguard: boolean;
 }
 
-/** The operations of a {@link RootShell} that an installation needs. */
+/** The subset of {@link RootShell} that the installer uses. */
 type Shell = Pick<RootShell, "host" | "run" | "temporaryFolder" | "upload">;
 
-/** Room for the unpacked package, and for the programs that it needs. */
+/** Disk space needed for the unpacked package and its dependencies. */
 const installedBytes = 400_000_000;
 
 /**
- * apt on a new machine. Its lists are empty, and its first automatic upgrade may hold the lock. A source that fails is no reason to give
- * up: the installation says what it lacks.
+ * An apt-get install that works on a fresh machine, where the package lists are empty and an unattended
+ * upgrade may hold the lock. Update failures are ignored, since the install itself reports anything missing.
  */
 const aptInstall = `dpkg --configure --pending || true
   apt-get update || true
   apt-get install --yes --no-remove -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold`;
 
-/** Shows one step of `weft node add` while it runs. */
+/** Runs one step of `weft node add` with a progress message. */
 export function step<T>(
   { environment }: CliContext,
   shell: Shell,
@@ -44,7 +43,10 @@ export function step<T>(
   return new Progress(environment).during(`${shell.host}: ${what}`, work);
 }
 
-/** Installs weft on a host, unless it has this version or a newer one. Checks the host with the new weft first. Throws HOST_SETUP and SSH_FAILED. */
+/**
+ * Installs weft on a host, unless it already has the same or a newer version. Runs the new package's `weft
+ * doctor` as a preflight check. Throws HOST_SETUP or SSH_FAILED.
+ */
 export async function installWeft(
   context: CliContext,
   shell: Shell,
@@ -95,7 +97,7 @@ function requireFit(name: string, host: InspectedHost, source: WeftPackage | und
     );
 }
 
-/** Unpacks a package into `root`, and runs its `weft doctor` from there. */
+/** Unpacks a package into `root` and runs `weft doctor` from there. */
 async function tryPackage(
   shell: Shell,
   { format, name }: WeftPackage,
@@ -107,7 +109,7 @@ async function tryPackage(
       ? `dpkg-deb --extract ${archive} ${root}`
       : `tar --no-same-owner -xf ${archive} -C ${root}`;
   await shell.run(`unpack ${name}`, `mkdir ${root}; ${unpack}`);
-  // A package without Node needs the host's, and its .deb would install that anyway.
+  // If the package doesn't bundle Node, use the host's. A .deb would install it as a dependency anyway.
   const weft = `"$node" -- ${root}${programFile}`;
   const output = await shell.run(
     `run ${name}`,
@@ -117,7 +119,7 @@ async function tryPackage(
     ${weft} --version
     ${weft} --host ${root}/no-daemon doctor --format json || true`,
   );
-  const { Finding } = await import("../api-checks.ts"); // other commands start sooner without the schemas
+  const { Finding } = await import("../api-checks.ts"); // lazy, to keep zod out of CLI startup
   const version = versionIn(output);
   const [json] = /^\[\{.*/m.exec(output) ?? [];
   if (version === undefined || json === undefined)
@@ -143,18 +145,20 @@ function refuseProblems(name: string, findings: readonly Finding[], wireguard: b
     );
 }
 
-/** Returns a finding of `weft doctor` as one line. */
+/** Formats a `weft doctor` finding on one line. */
 export function findingText({ Check, Found, Advice }: Finding): string {
   return `${Check}: ${Found}${Advice && ` (${Advice})`}`;
 }
 
-/** The package restarts a daemon that runs. */
+/** No explicit restart is needed: the .deb restarts a running daemon. */
 function installDeb(archive: string, staging: string): string {
   return `rm -r ${staging}/root
     ${aptInstall} --reinstall --allow-downgrades ${archive}`;
 }
 
-/** The program comes last, and by a rename. So a weft that tells its version is complete. */
+/**
+ * Renames the application directory into place last, so a working `weft --version` means a complete install.
+ */
 function installFiles(staging: string): string {
   return `mv ${staging}/root${programFolder} ${staging}/new
     cp -RP --remove-destination ${staging}/root/usr/. /usr
@@ -162,10 +166,10 @@ function installFiles(staging: string): string {
     mv ${staging}/new ${programFolder}
     sync -f ${programFolder}
     systemctl daemon-reload
-    systemctl try-restart weft.service || true`; // startDaemon() says why it fails
+    systemctl try-restart weft.service || true`; // startDaemon() reports failures
 }
 
-/** Installs what the daemon needs for containers, and for several managers, where apt can. On other hosts, `weft doctor` names what lacks. */
+/** Installs the container tools, plus etcd on managers. Without apt, `weft doctor` lists them instead. */
 export async function installPrograms(context: CliContext, shell: Shell, isManager: boolean): Promise<void> {
   const search = `has() { command -v "$1" > /dev/null; }
     has runc || has crun || echo runc
@@ -175,7 +179,7 @@ export async function installPrograms(context: CliContext, shell: Shell, isManag
     ${isManager ? "has etcd || echo etcd-server" : ""}`;
   const missing = (await shell.run("look for programs", search)).split("\n").filter(Boolean);
   if (missing.length === 0) return;
-  // Debian's package starts an etcd of its own, which weft does not use.
+  // Debian's package starts its own etcd service, which weft doesn't use.
   const script = `${takeInstallLock}
     ${aptInstall} --no-install-recommends ${missing.map(shellWord).join(" ")}
     ${missing.includes("etcd-server") ? "systemctl disable --now etcd.service" : ""}`;
@@ -183,7 +187,7 @@ export async function installPrograms(context: CliContext, shell: Shell, isManag
   await step(context, shell, `installing ${names}`, () => shell.run(`install ${names}`, script));
 }
 
-/** Lets systemd start the daemon, now and at each boot. Throws HOST_SETUP with systemd's reason and the daemon's last words. */
+/** Enables and starts the systemd unit. Throws HOST_SETUP with systemd's error and recent log lines. */
 export async function startDaemon(shell: Shell): Promise<void> {
   await shell.run(
     "start the daemon",

@@ -3,8 +3,8 @@ import { sshConfigOf } from "../ssh/ssh-config.ts";
 import type { SshEnvironment } from "../ssh/ssh-process.ts";
 
 /**
- * Returns the address at which the user's ssh reaches a host. A machine in a cloud may not know it: its interface has a private address.
- * Prefers IPv4, which more hosts have. Undefined if ssh goes through another machine or a forwarded port of this one.
+ * Returns the IP that SSH connects to, which a cloud VM behind NAT may not know itself. Prefers IPv4 for
+ * wider reachability. Returns undefined if SSH goes through a proxy or a local port forward.
  */
 export async function reachedAddress(
   address: SshAddress,
@@ -13,7 +13,7 @@ export async function reachedAddress(
   const { hostname, usesProxy } = sshConfigOf(address, env);
   if (hostname === undefined || usesProxy) return undefined;
   const { lookup } = await import("node:dns/promises");
-  const found = await lookup(hostname, { all: true }).catch(() => []); // the daemon then chooses an address
+  const found = await lookup(hostname, { all: true }).catch(() => []); // fall back to the daemon's choice
   const usable = found.filter((one) => !/^(127\.|::1$)/.test(one.address));
   return (usable.find(({ family }) => family === 4) ?? usable[0])?.address;
 }

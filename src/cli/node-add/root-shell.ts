@@ -5,31 +5,31 @@ import { connectCommand, SshConnection } from "../ssh/ssh-connection.ts";
 import { connectionFailure, lastWords } from "../ssh/ssh-failure.ts";
 import { type SshEnvironment, SshProcess } from "../ssh/ssh-process.ts";
 
-/** The shell prints this when it waits for weft. A shell reads ahead, so weft sends nothing before. */
+/** Printed by the remote shell when it is ready. Shells read ahead, so never send input before it. */
 const prompt = "\nweft-shell-waits\n";
 const printPrompt = String.raw`printf "\nweft-shell-waits\n"`;
 
-/** How much of a file goes to the host at once. Each part costs two round trips. */
+/** Upload chunk size. Each chunk costs two round trips. */
 const partBytes = 16 * 1024 * 1024;
 
-/** A shell of root on another host. One login carries all steps of `weft node add`, so that ssh asks for a password only once. */
+/** A remote root shell. All `weft node add` steps share it, so SSH prompts for a password only once. */
 export class RootShell {
   readonly #ssh: SshProcess;
 
-  /** Starts ssh. Call {@link login} next, and {@link close} in any case. */
+  /** Starts SSH. Call {@link login} next, and always call {@link close}. */
   constructor(address: SshAddress, environment: SshEnvironment) {
-    // The user's login shell may be fish or csh. All of them read this one quoted word alike.
+    // The login shell may be fish or csh, so pass the script to sh as one quoted argument.
     const start = `sh -c ${shellWord(`${printPrompt}; exec sh`)}`;
     const asRoot = `if [ $(id -u) = 0 ]; then exec ${start}; else exec sudo -n ${start}; fi`;
     this.#ssh = new SshProcess(address, `sh -c ${shellWord(asRoot)}`, environment);
   }
 
-  /** The host's name in messages. */
+  /** The hostname, for messages. */
   get host(): string {
     return this.#ssh.address.host;
   }
 
-  /** Throws SSH_FAILED, also if the user cannot become root. */
+  /** Throws SSH_FAILED if login fails or the user can't become root. */
   async login(): Promise<void> {
     await this.#ssh.login(prompt);
     await this.#send(`
@@ -38,29 +38,29 @@ export class RootShell {
   }
 
   /**
-   * Runs a script, which ends at its first failing command. Returns its output with its errors. `what` completes "cannot …". Throws
-   * HOST_SETUP and SSH_FAILED.
+   * Runs a script with `set -e` and returns its combined stdout and stderr. `what` completes the error
+   * message "cannot …". Throws HOST_SETUP or SSH_FAILED.
    */
   async run(what: string, script: string): Promise<string> {
-    // The script does not write to the connection. So it runs to its end, also if the connection breaks.
+    // Capture the output remotely, so that the script runs to completion even if the connection drops.
     const answer = await this.#send(`output=$(exec </dev/null 2>&1; set -e\n${script}\n)
-      printf '%s weft-status %s' "$output" "$?"`); // the status comes last, because only the end of a long answer is kept
+      printf '%s weft-status %s' "$output" "$?"`); // exit code last, since only the tail of long output is kept
     const [, output = "", status] = /^(.*) weft-status (\d+)\s*$/s.exec(answer) ?? [];
     if (status === "0") return output;
     throw this.#failure(what, output);
   }
 
-  /** Creates a folder that only root can enter. The shell removes it when it ends. `pattern` is for mktemp(1). Throws as {@link run}. */
+  /** Creates a root-only directory from a mktemp(1) `pattern`. It is removed when the shell exits. */
   async temporaryFolder(pattern: string): Promise<string> {
     const folder = await this.run("create a folder", `mktemp -d ${pattern}`);
     await this.#send(`trap ${shellWord(`rm -rf ${shellWord(folder)}`)} EXIT`);
     return folder;
   }
 
-  /** Writes a new file on the host. Throws as {@link run} and as `content` do. */
+  /** Uploads `content` to a new remote file. Throws like {@link run}, or rethrows a read error. */
   async upload(content: AsyncIterable<Buffer>, path: string): Promise<void> {
     for await (const part of partsOf(content)) {
-      // After a failure the shell has to end, or it would take the rest of the bytes for commands.
+      // The shell must exit on failure, or it would execute the remaining bytes as commands.
       this.#ssh.input.write(
         `{ ${printPrompt}; head -c ${part.length} >> ${shellWord(path)} || exit; ${printPrompt}; }\n`,
       );
@@ -70,18 +70,18 @@ export class RootShell {
     }
   }
 
-  /** Replaces the shell by a connection to the host's daemon. */
+  /** Execs `weft __connect`, turning this SSH session into a connection to the remote daemon. */
   becomeConnection(): SshConnection {
     this.#ssh.input.write(`exec ${connectCommand({ ...this.#ssh.address, usesSudo: false })}\n`);
     return new SshConnection(this.#ssh);
   }
 
-  /** Ends ssh. */
+  /** Closes the SSH session. */
   close(): void {
     this.#ssh.close();
   }
 
-  /** The braces keep the shell from running a part of the commands if the connection breaks. */
+  /** Wraps commands in braces, so a dropped connection can't make the shell run only some of them. */
   #send(commands: string): Promise<string> {
     this.#ssh.input.write(`{ ${commands}\n${printPrompt}; }\n`);
     return this.#untilPrompt();

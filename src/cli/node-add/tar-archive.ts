@@ -1,6 +1,6 @@
 import { create } from "tar";
 
-/** Returns files below `root` as a tar.gz. The stream fails if a file cannot be read. */
+/** Streams a tar.gz of `files`, relative to `root`. Fails if any file is unreadable. */
 export function tarArchive(root: string, files: readonly string[]): AsyncIterable<Buffer> {
   return create({ cwd: root, gzip: { level: 1 }, strict: true }, [...files]);
 }

@@ -3,25 +3,25 @@ import { basename } from "node:path";
 import { hostArchitecture, messageOf, WeftError, weftVersion } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
 
-/** Where the packages of scripts/package.mjs put weft, and its program. */
+/** Install directory and entry point of the packages built by scripts/package.mjs. */
 export const programFolder = "/usr/lib/weft";
 export const programFile = `${programFolder}/dist/bundle/main.cjs`;
 
-/** weft's files for a host. */
+/** A weft package to install on a remote host. */
 export interface WeftPackage {
-  /** Its name in messages. */
+  /** Display name. */
   readonly name: string;
-  /** A tar archive has the same files as the .deb, below `./usr`. */
+  /** Tarballs contain the same files as the .deb, under `./usr`. */
   readonly format: "deb" | "tar.xz" | "tar.gz";
-  /** Unknown if the user has renamed the file. The host then finds them out. */
+  /** Parsed from the file name. If the file was renamed, this is determined on the host instead. */
   readonly version: string | undefined;
   readonly architecture: string | undefined;
-  /** The size of the file, or an estimate. */
+  /** Actual or estimated file size. */
   readonly bytes: number;
   readonly read: () => AsyncIterable<Buffer>;
 }
 
-/** Returns the package in a file of `npm run package`. Throws UsageError. */
+/** Describes a package file built by `npm run package`. Throws UsageError. */
 export function packageFile(path: string): WeftPackage {
   const name = basename(path);
   const format = (["deb", "tar.xz"] as const).find((one) => name.endsWith(`.${one}`));
@@ -34,7 +34,7 @@ export function packageFile(path: string): WeftPackage {
   return { name, format, version, architecture, bytes: stats.size, read: () => createReadStream(path) };
 }
 
-/** What a package installs below /usr. */
+/** Paths that a package installs, relative to /usr. */
 const installedFiles = [
   "lib/weft",
   "bin/weft",
@@ -49,7 +49,7 @@ const installedFiles = [
   "share/fish/vendor_completions.d/weft.fish",
 ];
 
-/** Returns the files of the weft at `program`. Undefined unless a package has installed it: npm brings neither Node nor the unit. */
+/** Repackages the local installation. Undefined for npm installs, which omit Node and the systemd unit. */
 export function ownPackage(program: string): WeftPackage | undefined {
   const path = existsSync(program) ? realpathSync(program) : "";
   if (!path.endsWith(programFile)) return undefined;
@@ -66,7 +66,7 @@ export function ownPackage(program: string): WeftPackage | undefined {
 }
 
 async function* archiveOf(root: string, files: readonly string[]): AsyncGenerator<Buffer> {
-  const { tarArchive } = await import("./tar-archive.ts"); // other commands start sooner without the library
+  const { tarArchive } = await import("./tar-archive.ts"); // lazy, to keep the tar library out of CLI startup
   try {
     yield* tarArchive(root, files);
   } catch (cause) {
@@ -74,7 +74,7 @@ async function* archiveOf(root: string, files: readonly string[]): AsyncGenerato
   }
 }
 
-/** Whether version `a` comes before `b`. 1.0.0-rc.1 comes before 1.0.0 (https://semver.org). */
+/** Whether version `a` precedes `b`. Prereleases sort before their release (https://semver.org). */
 export function isOlder(a: string, b: string): boolean {
   const compare = (x: string, y: string) => x.localeCompare(y, "en", { numeric: true });
   const [releaseA = "", previewA] = a.split(/-(.*)/);

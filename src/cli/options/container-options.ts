@@ -25,7 +25,7 @@ import { deviceOf, longMount, tmpfsMount, volumeMount } from "./mounts.ts";
 import { firstNetworkOptions, networkFields, parseNetwork } from "./network-attachment.ts";
 import { readUserFile } from "./user-file.ts";
 
-// The tables below map the options of `weft run` and `weft sandbox create` to the fields of the API request.
+// Tables that map container creation options, as in `weft run`, to API request fields.
 
 type CommandFields = NonNullable<ContainerCreateInput["Command"]>;
 type Ulimit = NonNullable<CommandFields["Ulimits"]>[number];
@@ -87,7 +87,7 @@ const containerOptions = {
   ...lifecycleOptions,
 } satisfies OptionsFor<Omit<ContainerCreateInput, "Command" | "NetworkMode" | "Netns" | "Health">>;
 
-/** Options of both `weft run` and `weft exec`. */
+/** Options shared by `weft run` and `weft exec`. */
 export const processOptions = {
   OpenStdin: flag("-i, --interactive", "Pass standard input to the command"),
   Tty: flag("-t, --tty", "Give the command a terminal"),
@@ -106,7 +106,7 @@ export const processOptions = {
   Privileged: flag("--privileged", "Give the command all privileges"),
 };
 
-/** The long form of a mount. `weft service update` also has it under another name. */
+/** Long mount syntax. `weft service update` reuses it as --mount-add. */
 export const mountOption = listOf(
   "--mount <mount>",
   "Mount a volume or a host path: type=…,source=…,target=…",
@@ -162,15 +162,15 @@ export const commandOptions = {
   ...limitOptions,
 } satisfies OptionsFor<Omit<CommandFields, "Image" | "Args">>;
 
-/** The values of the options that {@link addSandboxOptions} adds. */
+/** Parsed options from {@link addSandboxOptions}. */
 export type ContainerValues = FieldsOf<typeof containerOptions> & FieldsOf<typeof firstNetworkOptions>;
 
-/** The values of the options that {@link addCommandOptions} adds. */
+/** Parsed options from {@link addCommandOptions}. */
 export type CommandValues = FieldsOf<typeof commandOptions>;
 
-/** Adds the options of a new sandbox, with or without a command. */
+/** Adds the naming, network and DNS options shared by containers and bare sandboxes. */
 export function addContainerOptions(command: Command, environment: CliEnvironment): Command {
-  // -h is the host name.
+  // -h is taken by --hostname.
   command.helpOption("--help", "Print the help");
   addFieldOptions(command, environment, "Options:", generalOptions);
   addFieldOptions(command, environment, "Networking:", networkOptions);
@@ -178,7 +178,7 @@ export function addContainerOptions(command: Command, environment: CliEnvironmen
   return addFieldOptions(command, environment, "Names and DNS:", nameOptions);
 }
 
-/** Adds the options of a sandbox's command. */
+/** Adds the options that configure a container's process. */
 export function addCommandOptions(command: Command, environment: CliEnvironment): Command {
   addFieldOptions(command, environment, "Process:", { ...processOptions, ...entrypointOptions });
   addFieldOptions(command, environment, "Files:", fileOptions);
@@ -186,13 +186,13 @@ export function addCommandOptions(command: Command, environment: CliEnvironment)
   return addFieldOptions(command, environment, "Stop, restart and logs:", lifecycleOptions);
 }
 
-/** Returns the request for a new sandbox without a command. Throws UsageError. */
+/** Builds a create request, excluding the `Command` field. Throws UsageError. */
 export function containerRequest(given: ContainerValues): ContainerCreateInput {
   const { Networks = [], ...fields } = givenFields(containerOptions, given);
   return { ...fields, ...networkFields(Networks, givenFields(firstNetworkOptions, given)) };
 }
 
-/** Returns the part of a request that describes the command `args`. */
+/** Builds the `Command` field of a create request. */
 export function commandFields(
   args: readonly string[],
   given: CommandValues,
@@ -202,13 +202,13 @@ export function commandFields(
   return {
     Args: [...args],
     ...(EnvFile.length + Env.length > 0 && { Env: [...EnvFile, ...Env] }),
-    // A program on the host's file system starts in the current directory, as without weft.
+    // With `--rootfs /`, start in the current directory, like a normal host process.
     ...(fields.Rootfs === "/" && !isRemote && { WorkingDir: cwd() }),
     ...fields,
   };
 }
 
-/** Reads `KEY=VALUE`. `KEY` alone copies this process's variable, if it is set. */
+/** Parses `KEY=VALUE`. A bare `KEY` takes its value from the CLI's environment, if set. */
 function environmentVariables(
   value: string,
   former: readonly string[] = [],
@@ -232,10 +232,7 @@ function environmentFile(
     .reduce((variables, line) => environmentVariables(line, variables, environment), [...former]);
 }
 
-/**
- * Reads a security option. Replaces the name of a seccomp profile by the file's text, because the daemon may not see
- * the file.
- */
+/** Parses `--security-opt`. Inlines a seccomp profile, because the daemon may not see the file. */
 function securityOption(value: string, environment: CliEnvironment): string {
   const path = /^seccomp[=:](.*)$/s.exec(value)?.[1];
   if (path === undefined) return value.replace(/^apparmor:/, "apparmor=");
@@ -256,7 +253,7 @@ function nanoCpus(value: string): number {
   throw new InvalidArgumentError("It should be a number above 0, such as 1.5.");
 }
 
-/** Reads `NAME=SOFT[:HARD]`. */
+/** Parses `NAME=SOFT[:HARD]`. */
 function ulimit(value: string): Ulimit {
   const [, Name, soft, hard = soft] = /^([a-z]+)=(-1|\d+)(?::(-1|\d+))?$/.exec(value) ?? [];
   if (Name === undefined || soft === undefined || hard === undefined)
@@ -266,7 +263,7 @@ function ulimit(value: string): Ulimit {
   return { Name, Soft, Hard };
 }
 
-/** Reads the number of a limit. -1 means no limit, for which JSON has only its highest exact number. */
+/** Parses a ulimit value. -1 (unlimited) becomes the largest integer that survives JSON encoding. */
 function limitOf(value: string): number {
   return value === "-1" ? Number.MAX_SAFE_INTEGER : Number(value);
 }
@@ -275,7 +272,7 @@ function restartPolicy(value: string): RestartPolicy {
   const [, name, times] = /^(no|always|unless-stopped|on-failure)(?::(\d+))?$/.exec(value) ?? [];
   if (name === undefined || (times !== undefined && name !== "on-failure"))
     throw new InvalidArgumentError("It should be no, on-failure[:N], always or unless-stopped.");
-  // The expression matches only the names of the type.
+  // Safe cast: the regex only matches valid policy names.
   return { Name: name as RestartPolicy["Name"], MaximumRetryCount: times === undefined ? 0 : count(times) };
 }
 

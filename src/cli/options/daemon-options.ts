@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import { defaultFolders, type Folders, socketPath } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 
-/** The values of the options that {@link addFolderOptions} adds. */
+/** Parsed options from {@link addFolderOptions}. */
 export interface FolderOptions {
   readonly root?: string;
   readonly run?: string;
@@ -25,25 +25,25 @@ export function foldersOf(
   return { root: resolve(cwd, root), run: resolve(cwd, run) };
 }
 
-/** Returns the socket of the daemon that `--run` selects. Without `--run`, it is the socket that all commands use. */
+/** Returns the socket in the `--run` directory, or the selected daemon's socket by default. */
 export function socketOf({ run }: FolderOptions, { environment, socketPath: usual }: CliContext): string {
   return run === undefined ? usual : socketPath(resolve(environment.cwd(), run));
 }
 
-/** The values of the options that {@link addDaemonOptions} adds. */
+/** Parsed options from {@link addDaemonOptions}. */
 export interface DaemonOptions extends FolderOptions {
   readonly netns?: string;
   readonly config?: string;
 }
 
-/** Adds the options of a command that starts a daemon. */
+/** Adds the options shared by `weft up` and `weft daemon`. */
 export function addDaemonOptions(command: Command): Command {
   return addFolderOptions(command)
     .option("--netns <path>", "Network namespace to manage (default: the current one)")
     .option("--config <file>", "Configuration file in JSON");
 }
 
-/** Returns the arguments for a `weft daemon` in another process, and the network namespace to start it in. */
+/** Returns the arguments and network namespace for spawning `weft daemon`. */
 export function daemonArguments(options: DaemonOptions, context: CliContext) {
   const { root, run } = foldersOf(options, context);
   const absolute = (path: string) => resolve(context.environment.cwd(), path);

@@ -1,7 +1,7 @@
 import type { HealthCheck } from "../../api/index.ts";
 import { count, type FieldsOf, givenFields, time } from "../weft-command.ts";
 
-/** The options for the field `Health`. */
+/** Options that set the `Health` field. */
 export const healthOptions = {
   HealthArgs: [
     {
@@ -28,7 +28,7 @@ export const healthOptions = {
   ),
 };
 
-/** Returns a health check with the options that the user gave. Undefined if there is no check and no option. */
+/** Applies the --health-* options to an existing health check. Undefined if there is neither. */
 export function healthFields(
   former: HealthCheck | undefined,
   given: FieldsOf<typeof healthOptions>,

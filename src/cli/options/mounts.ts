@@ -6,10 +6,13 @@ import { UsageError } from "../failures.ts";
 import { csvFields, splitAtEquals } from "../weft-command.ts";
 
 type CommandFields = NonNullable<ContainerCreateInput["Command"]>;
-/** A mount as a client sends it. */
+/** A mount in an API request, before defaults are applied. */
 export type Mount = NonNullable<CommandFields["Mounts"]>[number];
 
-/** Reads `-v [SOURCE:]TARGET[:OPTIONS]`. SOURCE is a volume's name, or a path with a slash or a dot at its beginning. Throws UsageError. */
+/**
+ * Parses `-v [SOURCE:]TARGET[:OPTIONS]`. SOURCE is a host path if it starts with `/` or `.`, and a volume
+ * name otherwise. Throws UsageError.
+ */
 export function volumeMount(text: string, environment: CliEnvironment): Mount {
   const [whole, source = "", Target = "", options = ""] =
     /^(?:([^:]+):)?([^:]+)(?::([^:]+))?$/.exec(text) ?? [];
@@ -31,15 +34,15 @@ export function volumeMount(text: string, environment: CliEnvironment): Mount {
   }
 }
 
-/** The options of each type of mount, besides ro and rw. */
+/** Valid options per mount type, in addition to ro and rw. */
 const shortOptions = {
   bind: ["z", "Z", "private", "rprivate", "slave", "rslave", "shared", "rshared"],
   volume: ["z", "Z", "nocopy"],
 };
-/** Only Docker for Mac had a use for them. */
+/** Accepted but ignored. Only Docker for Mac ever used these. */
 const consistencies = ["cached", "delegated", "consistent"];
 
-/** Reads the options at the end of `SOURCE:TARGET:OPTIONS`. Throws for an unknown one. */
+/** Parses the OPTIONS part of `SOURCE:TARGET:OPTIONS`. Throws on an unknown option. */
 export function mountOptionsOf(type: "bind" | "volume", text: string): Pick<Mount, "ReadOnly" | "Options"> {
   const words = text.split(",");
   const Options = words.filter((word) => !["", "ro", "rw", ...consistencies].includes(word));
@@ -51,13 +54,13 @@ export function mountOptionsOf(type: "bind" | "volume", text: string): Pick<Moun
   return { ReadOnly: words.includes("ro"), ...(Options.length > 0 && { Options }) };
 }
 
-/** Reads `--tmpfs TARGET[:OPTIONS]`. */
+/** Parses `--tmpfs TARGET[:OPTIONS]`. */
 export function tmpfsMount(text: string): Mount {
   const [, Target = text, options] = /^([^:]*):(.*)$/s.exec(text) ?? [];
   return { Type: "tmpfs", Target, ...(options !== undefined && { Options: options.split(",") }) };
 }
 
-/** Reads `--device SOURCE[:TARGET][:rwm]`. Throws UsageError. */
+/** Parses `--device SOURCE[:TARGET][:rwm]`. Throws UsageError. */
 export function deviceOf(text: string): NonNullable<CommandFields["Devices"]>[number] {
   const [, Source, Target, Permissions = "rwm"] =
     /^(\/[^:]*)(?::(\/[^:]*))?(?::([rwm]{1,3}))?$/.exec(text) ?? [];
@@ -67,7 +70,7 @@ export function deviceOf(text: string): NonNullable<CommandFields["Devices"]>[nu
   );
 }
 
-/** The keys of `--mount`, besides type and target, by type. */
+/** Valid `--mount` keys per mount type, in addition to type and target. */
 const mountKeys: ReadonlyMap<string, readonly string[]> = new Map([
   ["bind", ["source", "readonly", "bind-propagation", "consistency"]],
   ["tmpfs", ["tmpfs-size", "tmpfs-mode"]],
@@ -77,7 +80,7 @@ const mountKeys: ReadonlyMap<string, readonly string[]> = new Map([
   ],
 ]);
 
-/** Docker's other names for keys of `--mount`. */
+/** Docker's aliases for `--mount` keys. */
 const keyAliases: ReadonlyMap<string, string> = new Map([
   ["dst", "target"],
   ["destination", "target"],
@@ -85,7 +88,7 @@ const keyAliases: ReadonlyMap<string, string> = new Map([
   ["ro", "readonly"],
 ]);
 
-/** Reads `--mount type=bind|volume|tmpfs,source=…,target=…[,readonly]`. Throws UsageError. */
+/** Parses `--mount type=bind|volume|tmpfs,source=…,target=…[,readonly]`. Throws UsageError. */
 export function longMount(text: string, environment: CliEnvironment): Mount {
   const invalid = (why: string) => new UsageError(`invalid mount ${JSON.stringify(text)}: ${why}`);
   const fields = csvFields(text)

@@ -16,7 +16,7 @@ import {
   words,
 } from "../weft-command.ts";
 
-/** The options of `weft network connect`. `--network name=NETWORK,KEY=VALUE` takes them as keys. */
+/** Options for `weft network connect`. Also valid as keys in `--network name=NETWORK,KEY=VALUE`. */
 export const endpointOptions = {
   IPv4Address: text("--ip <ip>", "IPv4 address"),
   IPv6Address: text("--ip6 <ip>", "IPv6 address"),
@@ -32,7 +32,7 @@ export const endpointOptions = {
   DriverOpts: words("-o, --driver-opt <key=value>", "Set a driver option"),
 } satisfies OptionsFor<Omit<EndpointConfig, "Network">>;
 
-/** The options of `weft run` for its first network. */
+/** `weft run` options that apply to the container's first network. */
 export const firstNetworkOptions = {
   IPv4Address: endpointOptions.IPv4Address,
   IPv6Address: endpointOptions.IPv6Address,
@@ -51,7 +51,7 @@ const endpointFields = Object.entries<FieldOption<unknown>>(endpointOptions).map
   key: longName(option).slice("--".length),
 }));
 
-/** Reads the value of `--network`: `NETWORK`, or Docker's long form `name=NETWORK,alias=NAME,ip=IP`. */
+/** Parses `--network`: either a name or Docker's long syntax, `name=NETWORK,alias=NAME,ip=IP`. */
 export function parseNetwork(value: string, environment: CliEnvironment): EndpointConfig {
   if (!value.includes("=")) return { Network: value };
   let Network = "";
@@ -70,14 +70,11 @@ export function parseNetwork(value: string, environment: CliEnvironment): Endpoi
       throw new UsageError(`invalid --network key ${JSON.stringify(key)}: the keys are ${keys}`);
     }
   }
-  // Each field's own option has read its value.
+  // Each value was already parsed by its field's option parser.
   return { ...endpoint, Network };
 }
 
-/**
- * Returns the network fields of a request. `first` has the values of {@link firstNetworkOptions}. Throws UsageError if
- * the options contradict each other.
- */
+/** Combines `--network` with {@link firstNetworkOptions}. Throws UsageError if they conflict. */
 export function networkFields(
   networks: readonly EndpointConfig[],
   first: FieldsOf<typeof firstNetworkOptions>,
@@ -104,7 +101,7 @@ export function networkFields(
   return { Networks: [{ Network, ...endpoint, ...first }, ...others] };
 }
 
-/** Returns the name of the option of `weft run` that sets a field of an endpoint. */
+/** Returns the `weft run` flag that sets an endpoint field. */
 function optionOf(field: string): string {
   const table: OptionTable = { ...endpointOptions, ...firstNetworkOptions };
   const [option] = [table[field] ?? []].flat();

@@ -4,14 +4,14 @@ import { isWeftError } from "../../core/index.ts";
 import { findLogin, type ImageName, parseImageName } from "../../images/registry/index.ts";
 import type { CliContext } from "../context.ts";
 
-/** The options of commands that give services their images. */
+/** Registry options for commands that deploy services. */
 export interface RegistryOptions {
   readonly withRegistryAuth?: boolean;
   /** False for `--no-resolve-image`. */
   readonly resolveImage?: RegistryAccess["Resolve"] | boolean;
 }
 
-/** Adds the {@link RegistryOptions}. Docker's services and Docker's stacks have different forms of the second option. */
+/** Adds the registry options. As in Docker, services and stacks use different resolve-image flags. */
 export function addRegistryOptions(command: Command, form: "service" | "stack"): Command {
   command.option("--with-registry-auth", "Give the nodes your login at the image's registry");
   if (form === "service") return command.option("--no-resolve-image", "Do not pin the image to its digest");
@@ -22,7 +22,7 @@ export function addRegistryOptions(command: Command, form: "service" | "stack"):
   return command.addOption(resolve.choices(["always", "changed", "never"]));
 }
 
-/** Returns how the cluster may ask the registries of some images. Warns if the user wants to share logins, but has none. */
+/** Collects credentials and digest settings for `images`. Warns if --with-registry-auth finds none. */
 export async function registryAccess(
   context: CliContext,
   images: readonly (string | undefined)[],
@@ -44,7 +44,7 @@ function namesOf(image: string | undefined): readonly ImageName[] {
   try {
     return image === undefined ? [] : [parseImageName(image)];
   } catch (error) {
-    if (isWeftError(error, "INVALID_NAME")) return []; // the daemon refuses it, and names the service
+    if (isWeftError(error, "INVALID_NAME")) return []; // the daemon's error includes the service name
     throw error;
   }
 }

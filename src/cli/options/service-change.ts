@@ -16,10 +16,10 @@ import {
   updateOptions,
 } from "./service-options.ts";
 
-/** A service's configuration before a command changes it. A new service has only a name and a mode. */
+/** The spec that CLI options are applied to. For a new service, it has only a name and a mode. */
 export type FormerSpec = Pick<ServiceSpec, "Name"> & Partial<ServiceSpec>;
 
-/** Returns a service's configuration with the options that the user gave. `args` is the new command, or empty. Throws UsageError. */
+/** Applies CLI options to a service spec. Non-empty `args` replace the command. Throws UsageError. */
 export function changedSpec(
   former: FormerSpec,
   args: readonly string[],
@@ -58,8 +58,8 @@ export function changedSpec(
 }
 
 /**
- * Returns a list without the `removed` items, and with the `added` ones. `keysOf` returns the names by which a user may remove an item.
- * An added item replaces the items with the same first name.
+ * Applies additions and removals to a list. `keysOf` returns the keys by which an item can be removed. An
+ * added item replaces existing items that match its first key.
  */
 function merged<Item>(
   what: string,
@@ -86,7 +86,7 @@ function mergedRecord(
   );
 }
 
-/** An added secret replaces the one in the same file, so a user can move a service to a secret's latest version. */
+/** An added secret replaces any with the same target, so re-adding one picks up its latest version. */
 function mergedSecrets(
   kind: "secret" | "config",
   former: ServiceSpecInput["Secrets"],
@@ -107,7 +107,7 @@ function portKey({ HostAddress, Published, Protocol }: ServicePort): string {
   return `${selectorPrefix(HostAddress)}${Published}/${Protocol}`;
 }
 
-/** Finds the ports that a value of `--publish-rm` means. With Docker a single number is the target, but many users mean the published port. */
+/** Resolves `--publish-rm`. A bare number matches the target port, as in Docker, or the published port. */
 function portsMeantBy(text: string, ports: readonly ServicePort[]): readonly ServicePort[] {
   return publishedPorts(text).flatMap(({ HostAddress, Published, Target, Protocol }) => {
     const candidates = ports.filter(

@@ -32,9 +32,9 @@ import { healthOptions } from "./health-options.ts";
 import { parseNetwork } from "./network-attachment.ts";
 import { shellWords } from "./shell-words.ts";
 
-// The tables below map the options of `weft service create` and `weft service update` to the fields of the API request.
+// Tables that map `weft service create` and `weft service update` options to API request fields.
 
-/** The options for the fields of the service itself. */
+/** Options that set top-level fields of the service spec. */
 export const serviceOptions = {
   Replicas: { flags: "--replicas <count>", help: "Number of tasks (default: 1)", parse: count },
   Labels: words("-l, --label <key=value>", "Add a label"),
@@ -65,7 +65,7 @@ export const serviceOptions = {
   Balance: choice("--balance <method>", "How to choose a task", ["round-robin", "client"]),
 } satisfies Partial<OptionsFor<ServiceSpecInput>>;
 
-/** The options for the field `Reservations`. */
+/** Options that set the `Reservations` field. */
 const reservationOptions = {
   ReservedMemory: {
     flags: "--reserve-memory <size>",
@@ -82,7 +82,7 @@ const reservationOptions = {
 const taskLabelOptions = { TaskLabels: words("--container-label <key=value>", "Add a label to each task") };
 
 const { StopSignal, LogConfig } = lifecycleOptions;
-/** The options for the field `Sandbox`. */
+/** Options that set fields of the task's container template. */
 export const containerOptions = {
   Networks: listOf("--network <network>", "Connect to an overlay network (default: ingress)", parseNetwork),
   Sysctls: networkOptions.Sysctls,
@@ -101,21 +101,21 @@ const { Memory, NanoCpus, PidsLimit } = commandOptions;
 
 const taskCommandOptions = {
   ...commandOptions,
-  // As with Docker, a service takes several words here, and `weft run` takes one.
+  // As in Docker, a service's entrypoint is split into arguments, while `weft run` takes a single executable.
   Entrypoint: { flags: "--entrypoint <args>", help: "Replace the image's entrypoint", parse: commandWords },
   Memory: [Memory, renamed("--limit-memory", Memory)],
   NanoCpus: [NanoCpus, renamed("--limit-cpu", { ...NanoCpus, parse: cpusOrNone })],
   PidsLimit: [PidsLimit, renamed("--limit-pids", PidsLimit)],
 };
 
-/** The options of `weft service update` that take something away. */
+/** The `--*-rm` options of `weft service update`. */
 const removalOptions = {
   RemovedEnv: list("--env-rm <key>", "Remove an environment variable"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
   RemovedTaskLabels: list("--container-label-rm <key>", "Remove a label of the tasks"),
   RemovedConstraints: list("--constraint-rm <condition>", "Remove a constraint"),
   RemovedPorts: listOf("--publish-rm <port>", "Remove a port, by one of its numbers or by both", (value) => {
-    publishedPorts(value); // refuses a wrong form now, with the option's name in the message
+    publishedPorts(value); // validate now, so that the error mentions the option
     return value;
   }),
   RemovedNetworks: list("--network-rm <network>", "Remove a network"),
@@ -130,7 +130,7 @@ const removalOptions = {
   RemovedUlimits: list("--ulimit-rm <name>", "Remove a limit of each process"),
 };
 
-/** Docker's names for the options of an update that add something. */
+/** Docker-compatible `--*-add` aliases for `weft service update`. */
 const additionOptions = {
   Env: renamed("--env-add", commandOptions.Env),
   Labels: renamed("--label-add", serviceOptions.Labels),
@@ -149,7 +149,7 @@ const additionOptions = {
   Ulimits: renamed("--ulimit-add", commandOptions.Ulimits),
 };
 
-/** The options by which an update turns a switch off. `--init=false` stands for `--no-init`. */
+/** Negated boolean flags for updates. `--init=false` is rewritten to `--no-init`. */
 const switchOffOptions = {
   Init: hidden(flag("--no-init", "Run no init process")),
   Tty: hidden(flag("--no-tty", "Give the command no terminal")),
@@ -158,14 +158,14 @@ const switchOffOptions = {
   Privileged: hidden(flag("--no-privileged", "Give the command the usual privileges")),
 };
 
-/** The other options that only `weft service update` has. */
+/** Other options specific to `weft service update`. */
 const changeOptions = {
   Image: text("--image <image>", "New image"),
   Args: { flags: "--args <args>", help: "New command, with the quotes of a shell", parse: commandWords },
   Force: flag("--force", "Replace the tasks, even if nothing has changed"),
 };
 
-/** The options for the field `Restart`. The prefix tells its `Delay` from the `Delay` of `Update`. */
+/** Options that set the `Restart` field. Keys are prefixed because `Update` also has a `Delay`. */
 export const restartOptions = {
   RestartCondition: choice("--restart-condition <condition>", "When to replace an ended task", [
     "any",
@@ -180,7 +180,7 @@ export const restartOptions = {
   },
 };
 
-/** The options for the field `Update`. */
+/** Rolling update options, which set the `Update` field. */
 export const updateOptions = {
   UpdateParallelism: {
     flags: "--update-parallelism <count>",
@@ -203,7 +203,7 @@ export const updateOptions = {
   ),
 };
 
-/** The values of the options that {@link addServiceOptions} adds. */
+/** Parsed options from {@link addServiceOptions}. */
 export type ServiceValues = FieldsOf<typeof serviceOptions> &
   FieldsOf<typeof containerOptions> &
   FieldsOf<typeof restartOptions> &
@@ -215,9 +215,9 @@ export type ServiceValues = FieldsOf<typeof serviceOptions> &
   FieldsOf<typeof taskLabelOptions> &
   FieldsOf<typeof taskCommandOptions>;
 
-/** Adds the options that describe a service. */
+/** Adds the options shared by `weft service create` and `weft service update`. */
 export function addServiceOptions(command: Command, environment: CliEnvironment): Command {
-  command.helpOption("--help", "Print the help"); // -h is the host name
+  command.helpOption("--help", "Print the help"); // -h is --hostname
   addFieldOptions(command, environment, "Options:", { ...serviceOptions, ...reservationOptions });
   addFieldOptions(command, environment, "Tasks:", { ...containerOptions, ...taskLabelOptions });
   addFieldOptions(command, environment, "Process:", taskCommandOptions);
@@ -226,7 +226,7 @@ export function addServiceOptions(command: Command, environment: CliEnvironment)
   return addFieldOptions(command, environment, "Updates:", updateOptions);
 }
 
-/** Adds the options that change a service. */
+/** Adds all options for `weft service update`. */
 export function addChangeOptions(command: Command, environment: CliEnvironment): Command {
   addServiceOptions(command, environment);
   for (const options of [changeOptions, additionOptions, switchOffOptions])
@@ -238,7 +238,7 @@ function cpusOrNone(value: string): number {
   return value === "0" ? 0 : commandOptions.NanoCpus.parse(value);
 }
 
-/** Reads the value of `--secret` or `--config`. */
+/** Parses `--secret` or `--config`. */
 function secretReference(value: string): NonNullable<ServiceSpecInput["Secrets"]>[number] {
   if (!value.includes("=")) return { Name: value };
   const {
@@ -269,7 +269,7 @@ function commandWords(value: string): string[] {
   return parts;
 }
 
-/** An option that takes a word from `options`. The first word is the default. */
+/** Defines an enum option. The help text shows the first choice as the default. */
 export function choice<const Word extends string>(
   flags: string,
   help: string,
@@ -293,7 +293,7 @@ const portForm =
 const shortPort =
   /^(?:(?:(?<address>[^=,]*):)?(?<published>[\d-]*):)?(?<target>[\d-]+)(?:\/(?<protocol>\w+))?$/;
 
-/** Reads the address, subnet or interface of a port. An empty text means all addresses, as in Docker. Throws InvalidArgumentError. */
+/** Parses a port's bind address, subnet or interface. Empty means all. Throws InvalidArgumentError. */
 export function hostAddressOf(text: string): Pick<ServicePort, "HostAddress"> {
   try {
     return text === "" ? {} : compact({ HostAddress: parseSelector(text.replace(/^\[(.*)\]$/, "$1")) });
@@ -302,7 +302,7 @@ export function hostAddressOf(text: string): Pick<ServicePort, "HostAddress"> {
   }
 }
 
-/** Reads the value of `--publish`. The short form can have ranges of the same length. Throws InvalidArgumentError. */
+/** Parses `--publish`. Port ranges must have equal lengths. Throws InvalidArgumentError. */
 export function publishedPorts(value: string): ServicePort[] {
   const short = shortPort.exec(value)?.groups;
   const { address = "", ...fields } = short ?? {};

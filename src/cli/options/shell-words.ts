@@ -1,4 +1,4 @@
-/** Splits a text into words by the quotes of a shell, and expands nothing. Returns undefined if a quote has no end. */
+/** Splits a string using shell quoting rules, without expansion. Undefined if a quote is unclosed. */
 export function shellWords(text: string): string[] | undefined {
   const word = /(?:[^\s'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+/gs;
   if (text.replace(word, "").trim() !== "") return undefined;
@@ -9,7 +9,7 @@ export function shellWords(text: string): string[] | undefined {
   return (text.match(word) ?? []).map((one) => one.replace(/\\.|'[^']*'|"(?:[^"\\]|\\.)*"/gs, unquoted));
 }
 
-/** Quotes a word for a POSIX shell, if it needs that. */
+/** Quotes an argument for a POSIX shell, if necessary. */
 export function shellWord(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }

@@ -3,7 +3,7 @@ import type { Readable } from "node:stream";
 import { getSystemErrorMap } from "node:util";
 import { messageOf } from "../../core/index.ts";
 
-/** Reads a file that the user has named. Throws an error with the path and the system's reason. */
+/** Reads a user-specified file. Errors include the path and a readable reason. */
 export function readUserFile(path: string): Buffer {
   try {
     return readFileSync(path);

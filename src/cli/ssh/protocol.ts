@@ -1,44 +1,45 @@
-// What weft says to `weft __connect` over ssh. After a greeting, they speak HTTP/2 (RFC 9113) without TLS, so that one login carries
-// many connections.
+// The protocol between the CLI and `weft __connect` over SSH: a greeting, followed by cleartext HTTP/2 (RFC
+// 9113) to multiplex many connections over one session.
 
 import { Duplex, type Readable, type Writable } from "node:stream";
 
-/** `weft __connect` prints this first. It ends whatever the login shell has printed. */
+/** The first output of `weft __connect`. Marks the end of any login shell output. */
 export const greeting = "\nweft-connect 1\n";
 
-/** The request's body goes to a new connection to the daemon, and the answer's body comes from there. */
+/** Tunnels the request and response bodies to a new connection on the daemon's socket. */
 export const socketRoute = "/socket";
-/** The request's body becomes a file, which lasts as long as the login. */
+/** Saves the request body to a temporary file that lasts until the SSH session ends. */
 export const fileRoute = "/file";
 
-/** The header with the path of the new file. */
+/** Response header with the uploaded file's path. */
 export const pathHeader = "weft-path";
-/** The headers of a refusal: the system's error code, such as EACCES, and how to start the daemon. */
+/** Error response headers: the errno name, such as EACCES, and a hint on starting the daemon. */
 export const errnoHeader = "weft-errno";
 export const adviceHeader = "weft-advice";
 
-/** HTTP/2's first window of 64 KiB would allow only 1.3 MB/s at a round trip of 50 ms. This is the window of ssh itself. */
+/** Matches SSH's own window. HTTP/2's 64 KiB default caps throughput at 1.3 MB/s at 50 ms RTT. */
 const streamWindowBytes = 2 * 1024 * 1024;
-/** The window that all streams share. */
+/** Flow-control window shared by all streams. */
 export const sessionWindowBytes = 8 * streamWindowBytes;
 
-/** The options of both ends. Node's limits are meant for strangers, but ssh has checked who is at the other end. */
+/** HTTP/2 options for both sides. Node's DoS limits are relaxed, since SSH authenticates the peer. */
 export const sessionOptions = {
   settings: { initialWindowSize: streamWindowBytes },
   maxSessionMemory: 1024, // MB
-  streamResetBurst: 1_000_000, // each cancelled request resets a stream
+  streamResetBurst: 1_000_000, // each canceled request resets a stream
 };
 
-/** Loads the module on first use, because local commands start sooner without it. */
+/** Loads node:http2 lazily, to keep local commands fast. */
 export function loadHttp2() {
   return process.getBuiltinModule("node:http2");
 }
 
-/** Joins two pipes to the connection of a session. Their end does not end it, so that the owner can close the session with a reason. */
+/** Combines two pipes into a Duplex. EOF isn't propagated, so the owner can close it with a reason. */
 export function connectionOver(incoming: Readable, outgoing: Writable): Duplex {
   const connection = new Duplex({
     read: () => incoming.resume(),
-    // A session does not read while it waits for a write, so two that send much would wait for each other. The windows limit what piles up.
+    // Complete writes immediately: Node's HTTP/2 stops reading during a write, which could deadlock. Flow
+    // control bounds the buffering.
     write: (chunk, _encoding, done) => {
       outgoing.write(chunk);
       done();

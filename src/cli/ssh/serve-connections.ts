@@ -17,14 +17,14 @@ import {
   socketRoute,
 } from "./protocol.ts";
 
-/** The host's end of a login by ssh: connects the client to the daemon at `socket`, until `input` ends. It has only its user's rights. */
+/** Remote side of the SSH transport. Proxies to `socket`, as the SSH user, until `input` ends. */
 export async function serveConnections(socket: string, input: Readable, output: Writable): Promise<void> {
   output.write(greeting);
   const files: UnnamedFile[] = [];
   const server = loadHttp2().createServer(sessionOptions);
   server.on("session", (session) => session.setLocalWindowSize(sessionWindowBytes));
   server.on("stream", (stream: ServerHttp2Stream, { ":path": route }) => {
-    stream.on("error", () => {}); // the client has cancelled it, and "close" follows
+    stream.on("error", () => {}); // canceled by the client; "close" follows
     if (route === socketRoute) connect(stream, socket);
     else if (route === fileRoute) void receiveFile(stream, files);
     else stream.respond({ ":status": 404 }, { endStream: true });
@@ -49,7 +49,7 @@ function connect(stream: ServerHttp2Stream, path: string): void {
   });
   socket.on("error", (error) => {
     if (!stream.headersSent) return refuse(stream, error, howToStart(path));
-    // The daemon has closed while the client still sends. The client gets what the daemon has said.
+    // The daemon closed while the client was still sending. Flush its response before closing.
     stream.end(() => stream.close());
   });
 }

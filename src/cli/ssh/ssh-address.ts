@@ -1,24 +1,24 @@
 import { UsageError } from "../failures.ts";
 import { shellWord } from "../options/shell-words.ts";
 
-/** A host that ssh logs in to, and the daemon there. */
+/** The address of a remote daemon reached over SSH. */
 export interface SshAddress {
-  /** A name, an address, or a `Host` of the user's ssh configuration. An IPv6 address has no brackets. */
+  /** A hostname, an IP address (IPv6 without brackets), or a `Host` alias from the SSH config. */
   readonly host: string;
-  /** Without a user or a port, ssh's configuration decides. */
+  /** The user and port default to the SSH config. */
   readonly user: string | undefined;
   readonly port: number | undefined;
-  /** The daemon's socket on the host, if it is not the usual one. */
+  /** The daemon's remote socket path, if not the default. */
   readonly socket: string | undefined;
-  /** Whether weft runs there by `sudo -n`. */
+  /** Whether to run the remote weft with `sudo -n`. */
   readonly usesSudo: boolean;
 }
 
-// ssh hands the user and the host to the shell of a ProxyCommand, so they have only harmless characters. They never begin with "-".
+// SSH passes the user and host to a ProxyCommand shell, so allow only safe characters and no leading "-".
 const form =
   /^ssh:\/\/(?:(?<user>\w[\w.@-]*)@)?(?:(?<name>\w[\w.-]*)|\[(?<ipv6>[\da-f:.]+)\])(?::(?<port>\d{1,5}))?(?<socket>\/[\w./-]*)?(?<sudo>\?sudo)?$/i;
 
-/** Reads `ssh://[USER@]HOST[:PORT][/SOCKET][?sudo]`. Throws UsageError. */
+/** Parses `ssh://[USER@]HOST[:PORT][/SOCKET][?sudo]`. Throws UsageError. */
 export function parseSshAddress(text: string): SshAddress {
   const { user, name, ipv6, port, socket, sudo } = form.exec(text)?.groups ?? {};
   const host = name ?? ipv6;
@@ -38,24 +38,24 @@ export function parseSshAddress(text: string): SshAddress {
   };
 }
 
-/** Returns the text that {@link parseSshAddress} reads. */
+/** The inverse of {@link parseSshAddress}. */
 export function sshAddressText({ host, user, port, socket = "", usesSudo }: SshAddress): string {
   const name = host.includes(":") ? `[${host}]` : host;
   return `ssh://${user ? `${user}@` : ""}${name}${port ? `:${port}` : ""}${socket}${usesSudo ? "?sudo" : ""}`;
 }
 
-/** Returns `[USER@]HOST`, as ssh takes it. */
+/** Returns the `[USER@]HOST` argument for ssh. */
 export function destinationOf({ host, user }: SshAddress): string {
   return user === undefined ? host : `${user}@${host}`;
 }
 
-/** Returns the option of ssh for the address's port, or nothing. */
+/** Returns the `-p PORT` arguments for ssh, if a port is set. */
 export function portOptionOf({ port }: SshAddress): readonly string[] {
   return port === undefined ? [] : ["-p", String(port)];
 }
 
-/** Returns a line that the user can type to run `words` on the host. */
+/** Formats an ssh command that the user can paste to run `words` on the host. */
 export function sshLine(address: SshAddress, words: readonly string[] = []): string {
-  const remote = words.map(shellWord); // the host's shell reads the words a second time
+  const remote = words.map(shellWord); // the remote shell parses them again
   return ["ssh", ...portOptionOf(address), destinationOf(address), ...remote].map(shellWord).join(" ");
 }

@@ -1,21 +1,21 @@
 import { destinationOf, portOptionOf, type SshAddress } from "./ssh-address.ts";
 
-/** What the user's configuration of ssh says about a host. */
+/** The user's effective SSH configuration for a host. */
 export interface SshConfig {
-  /** The name or address to which ssh connects. Undefined if there is no ssh. */
+  /** The resolved HostName. Undefined if ssh isn't installed. */
   readonly hostname: string | undefined;
-  /** Whether ssh goes through another machine or program. */
+  /** Whether ProxyJump or ProxyCommand is set. */
   readonly usesProxy: boolean;
-  /** Whether the user's later sessions would use this connection, and end with it. */
+  /** ControlMaster without ControlPersist: later sessions would share this connection and die with it. */
   readonly sharesUntilEnd: boolean;
 }
 
-/** Asks ssh for its configuration. That makes no connection. */
+/** Reads the effective configuration with `ssh -G`, which doesn't connect. */
 export function sshConfigOf(
   address: SshAddress,
   env: Readonly<Record<string, string | undefined>>,
 ): SshConfig {
-  const { spawnSync } = process.getBuiltinModule("node:child_process"); // the engines' plugins start sooner without it
+  const { spawnSync } = process.getBuiltinModule("node:child_process"); // lazy, to keep plugin startup fast
   const args = ["-G", ...portOptionOf(address), "--", destinationOf(address)];
   const text = spawnSync("ssh", args, { env, encoding: "utf8" }).stdout ?? "";
   return {

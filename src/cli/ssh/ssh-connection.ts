@@ -19,34 +19,37 @@ import { destinationOf, type SshAddress, sshAddressText } from "./ssh-address.ts
 import { connectionFailure } from "./ssh-failure.ts";
 import type { SshProcess } from "./ssh-process.ts";
 
-/** Returns the command for the host's shell that answers an {@link SshConnection}. */
+/** Returns the remote shell command that serves an {@link SshConnection}. */
 export function connectCommand({ socket, usesSudo }: SshAddress): string {
   return `${usesSudo ? "sudo -n " : ""}weft __connect${socket === undefined ? "" : ` ${shellWord(socket)}`}`;
 }
 
-/** Many connections to a daemon over one login by ssh. */
+/** Multiplexes connections to a remote daemon over a single SSH session. */
 export class SshConnection {
   readonly #ssh: SshProcess;
   #session: Promise<ClientHttp2Session> | undefined;
-  /** Why the session has ended. */
+  /** The error that ended the session. */
   #failure: WeftError | undefined;
 
-  /** `ssh` runs {@link connectCommand}. Whoever has started it closes it. */
+  /** `ssh` must be running {@link connectCommand}. The caller is responsible for closing it. */
   constructor(ssh: SshProcess) {
     this.#ssh = ssh;
   }
 
-  /** Opens a connection to the daemon. Throws SSH_FAILED, DAEMON_UNREACHABLE and DAEMON_FORBIDDEN. */
+  /** Connects to the daemon. Throws SSH_FAILED, DAEMON_UNREACHABLE or DAEMON_FORBIDDEN. */
   async connect(): Promise<Duplex> {
     const stream = await this.#request(socketRoute);
     const headers = await this.#answerTo(stream);
-    // Node 20 sends freed memory when it writes a text and a buffer at once, as node:http does. So each chunk goes by itself.
+    // Disable writev: Node 20 sends freed memory when one call mixes strings and buffers, as node:http does.
     if (headers[errnoHeader] === undefined) return Object.assign(stream, { _writev: null });
     stream.destroy();
     throw daemonFailure(this.#ssh.address, String(headers[errnoHeader]), String(headers[adviceHeader]));
   }
 
-  /** Copies `content` to the host. Returns a path at which the daemon finds it until ssh ends. Throws SSH_FAILED, and as `content` does. */
+  /**
+   * Uploads `content` and returns its remote path, which is valid until the SSH session ends. Throws
+   * SSH_FAILED or a read error from `content`.
+   */
   async upload(content: Readable): Promise<string> {
     const stream = await this.#request(fileRoute);
     try {
@@ -72,7 +75,7 @@ export class SshConnection {
     this.#session ??= this.#open();
     const session = await this.#session;
     if (this.#failure !== undefined) throw this.#failure;
-    // The stream's user may not listen yet, or not any more. It then finds a stream that is destroyed.
+    // The caller may not have an error listener attached. It will see a destroyed stream instead.
     return session.request({ ":method": "POST", ":path": route }).on("error", () => {});
   }
 
@@ -87,7 +90,7 @@ export class SshConnection {
 
   async #open(): Promise<ClientHttp2Session> {
     const ssh = this.#ssh;
-    const http2 = loadHttp2(); // while ssh logs in
+    const http2 = loadHttp2(); // overlaps with login
     await ssh.login(greeting);
     const session = http2.connect("http://weft", {
       ...sessionOptions,

@@ -3,32 +3,32 @@ import { shellWord } from "../options/shell-words.ts";
 import { shorten } from "../text/printable.ts";
 import { destinationOf, type SshAddress, sshAddressText, sshLine } from "./ssh-address.ts";
 
-/** How ssh has ended. */
+/** How the ssh process exited. */
 export interface SshEnd {
-  /** 255 is ssh's own failure, and any other status is the remote command's (ssh(1)). Undefined after a signal. */
+  /** 255 if ssh itself failed, else the remote exit code (ssh(1)). Undefined if killed by a signal. */
   readonly status: number | undefined;
-  /** The end of what ssh and the remote command have printed on standard error. */
+  /** The tail of stderr, from both ssh and the remote command. */
   readonly errors: string;
 }
 
-/** Returns the last lines of a program's output, where it says why it has failed, as one short line. */
+/** Condenses the last lines of a process's output into one short line for an error message. */
 export function lastWords(output: string, lines = 1): string {
   const all = output.split(/[\r\n]+/).filter((line) => line.trim() !== "");
   return shorten(all.slice(-lines).join("; "), 300 * lines).replace(/\.$/, "");
 }
 
-/** Returns the error for an ssh that has ended before the remote command answered. `output` is what came in place of the answer. */
+/** Builds the error for ssh exiting before the greeting. `output` is what it printed instead. */
 export function loginFailure(address: SshAddress, end: SshEnd, output: string): WeftError {
   return new WeftError("SSH_FAILED", ownProblem(address, end) ?? remoteProblem(address, end, output));
 }
 
-/** Whether an ssh with BatchMode has failed where it would have asked: for a password, a passphrase, or the word on a new host key. */
+/** Whether ssh failed because BatchMode suppressed a password, passphrase or host key prompt. */
 export function asksUser({ status, errors }: SshEnd): boolean {
   const isRefused = /Permission denied \(|Host key verification failed/.test(errors);
   return status === 255 && isRefused && !errors.includes("HOST IDENTIFICATION HAS CHANGED");
 }
 
-/** Returns the error for an ssh that has ended while weft used it. */
+/** Builds the error for an established SSH connection that dropped. */
 export function connectionFailure(address: SshAddress, { errors }: SshEnd): WeftError {
   const reason = lastWords(errors);
   return new WeftError(

@@ -5,7 +5,7 @@ import { destinationOf, portOptionOf, type SshAddress } from "./ssh-address.ts";
 import { sshConfigOf } from "./ssh-config.ts";
 import { asksUser, loginFailure, type SshEnd } from "./ssh-failure.ts";
 
-/** What ssh needs of weft's process. */
+/** The subset of the CLI environment needed to run ssh. */
 export interface SshEnvironment {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stderr: Writable;
@@ -13,39 +13,40 @@ export interface SshEnvironment {
   readonly hasTerminal?: () => boolean;
 }
 
-/** All else is left to the user's configuration, above all the check of host keys. */
+/** Everything else, notably host key checking, is left to the user's SSH config. */
 const sshOptions = [
-  "RequestTTY=no", // a terminal would change the bytes
+  "RequestTTY=no", // a TTY would corrupt binary data
   "RemoteCommand=none",
   "ClearAllForwardings=yes", // the user's own session may hold these ports
   "ForwardAgent=no", // a compromised host could log in elsewhere with the user's keys
   "ConnectTimeout=30",
-  "ServerAliveInterval=15", // ssh gives a silent host up after three of these
+  "ServerAliveInterval=15", // disconnect after three missed keepalives
 ].flatMap((option) => ["-o", option]);
 
-/** How much of ssh's errors and of a remote command's output weft keeps, in characters. */
+/** Maximum amount of stdout and stderr to retain, in characters. */
 const mostText = 256 * 1024;
-/** A login that takes longer waits for the user, who then has to see what ssh says. In ms. */
+/** After this long, assume that login is waiting for the user and start showing ssh's stderr. */
 const slowLoginMs = 1500;
-/** How long to wait for the last errors of an ssh that has ended, ms. Its ProxyCommand may keep the pipe open. */
+/** How long to drain stderr after ssh exits. A ProxyCommand may keep the pipe open. */
 const lastErrorsMs = 200;
 
 const endingSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
-/** Each of these has one listener for each of the ending signals. `weft node add` runs two. */
+/** Live instances (two during `weft node add`). Each adds one listener per termination signal. */
 const running = new Set<SshProcess>();
 
-/** One start of ssh. */
+/** Settings for one ssh invocation. */
 interface Attempt {
-  /** Whether ssh gets a session of its own. It then gets no Ctrl-C, and cannot ask on the terminal. */
+  /** Run ssh in its own session, where it gets no Ctrl-C but can't prompt on the terminal. */
   readonly isDetached: boolean;
-  /** Whether ssh fails where it would ask the user. */
+  /** Fail instead of prompting (BatchMode). */
   readonly isBatch: boolean;
   readonly options?: readonly string[];
 }
 
 /**
- * Returns how to start ssh: the second attempt follows if the first one needs the user. Ctrl-C goes to all processes in the terminal's
- * foreground, and weft needs the connection to forward it. So ssh stays in the foreground only if it may have to ask.
+ * Returns how to launch ssh, with a fallback in case it needs to prompt. Ctrl-C signals the whole foreground
+ * process group, which would kill the connection that weft needs to forward the signal. So ssh only runs in
+ * the foreground if it may have to prompt.
  */
 function attemptsFor(
   address: SshAddress,
@@ -57,7 +58,8 @@ function attemptsFor(
   if (isBatch || hasTerminal?.() !== true) return [{ isDetached: true, isBatch }];
   const { usesProxy, sharesUntilEnd } = sshConfigOf(address, env);
   const options = sharesUntilEnd ? ["-o", "ControlMaster=no"] : [];
-  // The ssh for a jump host gets no BatchMode. Without a terminal it would send empty passwords, and the host might lock the user out.
+  // A jump host's ssh doesn't inherit BatchMode. Without a terminal, it would send empty passwords and could
+  // lock the user out.
   if (usesProxy) return [{ ...inForeground, options }];
   return [
     { isDetached: true, isBatch: true, options },
@@ -65,7 +67,7 @@ function attemptsFor(
   ];
 }
 
-/** The user's ssh program, which runs one command on a host. It ends with this process at the latest. */
+/** An ssh child process running one remote command. It is killed when the CLI exits. */
 export class SshProcess {
   readonly address: SshAddress;
   readonly #command: string;
@@ -76,21 +78,22 @@ export class SshProcess {
   #errors = "";
   #isLoggedIn = false;
 
-  /** The host's shell reads `command`. With `isBatch`, ssh fails where it would ask the user. */
+  /** `command` is run by the remote shell. With `isBatch`, ssh fails instead of prompting. */
   constructor(address: SshAddress, command: string, environment: SshEnvironment, isBatch = false) {
     const [first, second] = attemptsFor(address, environment, isBatch);
     this.address = address;
     this.#command = command;
     this.#environment = environment;
     this.#secondAttempt = second;
-    // Before ssh starts, or a signal could leave it behind. Before other listeners too, because one may remove itself.
+    // Register before spawning so a signal can't orphan ssh. Prepend, since other listeners may remove
+    // themselves.
     for (const signal of endingSignals) process.prependListener(signal, this.#onSignal);
     [this.#child, this.#ended] = this.#start(first);
     running.add(this);
     process.on("exit", this.close);
   }
 
-  /** Never rejects. Read it after {@link login}, which may start ssh again. */
+  /** Resolves when ssh exits, and never rejects. Read after {@link login}, which may respawn ssh. */
   get ended(): Promise<SshEnd> {
     return this.#ended;
   }
@@ -105,7 +108,7 @@ export class SshProcess {
     return this.#child.stdout;
   }
 
-  /** Waits until the remote command prints `greeting`. Skips what the host's shell profile prints before. Throws SSH_FAILED. */
+  /** Waits for the remote `greeting`, skipping any shell profile output. Throws SSH_FAILED. */
   async login(greeting: string): Promise<void> {
     const untilGreeted = () => this.readUntil(greeting).finally(this.#showSlowLogin());
     let read = await untilGreeted();
@@ -123,7 +126,7 @@ export class SshProcess {
     this.#errors = "";
   }
 
-  /** Reads the output up to `marker`, which is ASCII, or until ssh ends. Returns the text before it. The rest stays in {@link output}. */
+  /** Returns the text before the ASCII `marker` or EOF, leaving the rest in {@link output}. */
   readUntil(marker: string): Promise<{ readonly text: string; readonly isFound: boolean }> {
     const { output } = this;
     let read = Buffer.alloc(0);
@@ -141,7 +144,7 @@ export class SshProcess {
     });
   }
 
-  /** Ends ssh. The remote command then reads the end of its input. */
+  /** Kills ssh. The remote command sees EOF on stdin. */
   readonly close = (): void => {
     running.delete(this);
     process.off("exit", this.close);
@@ -155,7 +158,7 @@ export class SshProcess {
     isBatch,
     options: further = [],
   }: Attempt): [ChildProcessWithoutNullStreams, Promise<SshEnd>] {
-    const { spawn } = process.getBuiltinModule("node:child_process"); // the engines' plugins start sooner without it
+    const { spawn } = process.getBuiltinModule("node:child_process"); // lazy, to keep plugin startup fast
     const options = [
       ...sshOptions,
       ...(isBatch ? ["-o", "BatchMode=yes"] : []),
@@ -177,7 +180,7 @@ export class SshProcess {
     return [child, ended];
   }
 
-  /** A command that handles a signal itself keeps its connection. Otherwise the signal ends ssh, and then weft. */
+  /** Keeps the connection if the CLI command handles the signal. Otherwise kills ssh and re-raises it. */
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     const isHandled = process.listenerCount(signal) > running.size;
     if (isHandled && this.#isLoggedIn) return;
@@ -185,7 +188,7 @@ export class SshProcess {
     if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
   };
 
-  /** ssh asks on the terminal by itself. But it prints requests such as "touch your security key" on standard error. */
+  /** Relays ssh's stderr during a slow login, since prompts like "touch your security key" go there. */
   #showSlowLogin(): () => void {
     const { stderr, terminals } = this.#environment;
     const show = (text: string) => stderr.write(printable(text, "\r\n"));

@@ -5,33 +5,33 @@ import { collectFilters } from "../weft-command.ts";
 import { printable } from "./printable.ts";
 import { parseTemplate, renderTemplate, type TemplatePart, unknownField } from "./template.ts";
 
-/** What a cell depends on besides its object. */
+/** Rendering context for a table cell. */
 export interface CellContext {
   /** True for `--no-trunc`, which prints long values in full. */
   readonly whole: boolean;
-  /** The current time, ms since 1970. */
+  /** The current Unix time in ms. */
   readonly now: number;
 }
 
-/** A column of a table. Templates use it as `{{.Name}}`. */
+/** A table column. Templates refer to it by name, as in `{{.Name}}`. */
 export interface Column<Item> {
   readonly name: string;
   readonly header: string;
   readonly value: (item: Item, context: CellContext) => string;
 }
 
-/** The columns for one kind of object. */
+/** Table definition for one object type. */
 export interface Listing<Item> {
   readonly columns: readonly Column<Item>[];
-  /** The names of the columns that a table has without `--format`, in their order. */
+  /** The default columns, in order, used when there is no `--format`. */
   readonly shown: readonly string[];
-  /** The columns of `shown` that a table leaves out if all their cells are empty. */
+  /** Default columns that are hidden when all their cells are empty. */
   readonly shownIfFilled?: readonly string[];
   /** Returns what `--quiet` prints. */
   readonly id?: (item: Item, context: CellContext) => string;
 }
 
-/** The values of the options that {@link addListingOptions} adds. */
+/** Parsed options from {@link addListingOptions}. */
 export interface ListingOptions {
   readonly filter?: Filters | undefined;
   readonly format?: string | undefined;
@@ -40,7 +40,7 @@ export interface ListingOptions {
   readonly trunc?: boolean | undefined;
 }
 
-/** Adds the options of a command that lists objects. `filters` names the keys that `--filter` takes. */
+/** Adds the standard list options. `filters` describes the `--filter` keys in the help text. */
 export function addListingOptions(command: Command, filters: string): Command {
   return command
     .option("-f, --filter <key=value>", `Filter by ${filters}`, collectFilters)
@@ -49,12 +49,12 @@ export function addListingOptions(command: Command, filters: string): Command {
     .option("--no-trunc", "Do not shorten values");
 }
 
-/** Returns the user's filters, with more values for one key. */
+/** Returns the user's filters with additional values for `key`. */
 export function withFilter({ filter = {} }: ListingOptions, key: string, values: readonly string[]): Filters {
   return { ...filter, [key]: [...values, ...(filter[key] ?? [])] };
 }
 
-/** Adds `--filter` to a listing that the daemon does not filter; see {@link filteredByColumns}. */
+/** Adds `--filter` to a listing that is filtered client-side; see {@link filteredByColumns}. */
 export function addColumnFilter<Item>(
   command: Command,
   { columns }: Listing<Item>,
@@ -65,8 +65,8 @@ export function addColumnFilter<Item>(
 }
 
 /**
- * Returns the items that pass the filters. A key is a column's name in small letters. `name` and `id` match as in other listings, and
- * other values have to be the whole cell. Throws INVALID_OPTION.
+ * Filters items client-side, using lowercase column names as keys. `name` and `id` match as in other
+ * listings, and other keys require an exact match. Throws INVALID_OPTION.
  */
 export async function filteredByColumns<Item>(
   { columns }: Listing<Item>,
@@ -74,7 +74,7 @@ export async function filteredByColumns<Item>(
   { filter }: ListingOptions,
 ): Promise<readonly Item[]> {
   if (filter === undefined) return items;
-  const { filterBy, identityKeys } = await import("../api-checks.ts"); // commands start sooner without the schemas
+  const { filterBy, identityKeys } = await import("../api-checks.ts"); // lazy, to keep zod out of CLI startup
   const keys = columns.map(({ name, value }) => {
     const key = name.toLowerCase();
     const holds = (item: Item, wanted: string) => {
@@ -87,13 +87,10 @@ export async function filteredByColumns<Item>(
   return items.filter(filterBy(filter, Object.fromEntries(keys)));
 }
 
-/** Returns the printed form of a list. `now` is ms since 1970. */
+/** Renders a list. `now` is the Unix time in ms. */
 export type ListingRenderer<Item> = (items: readonly Item[], now: number) => string;
 
-/**
- * Returns the function that prints a list as `options` ask. Throws UsageError for an invalid format, so that a command
- * can report it before it sends a request.
- */
+/** Builds a list renderer. Throws UsageError for an invalid format, so call it before any request. */
 export function listingRenderer<Item>(
   listing: Listing<Item>,
   { format = "", quiet, trunc }: ListingOptions,
@@ -142,13 +139,13 @@ function checkFields(columns: readonly { readonly name: string }[], parts: reado
   }
 }
 
-/** The least width of a column, and the space after its longest cell. Docker's tables have the same. */
+/** Minimum column width and column padding, matching Docker's tables. */
 const leastWidth = 10;
 const gap = 3;
-/** A longer cell moves only the rest of its own row. */
+/** Longer cells overflow their own row instead of widening the whole column. */
 const longestAligned = 300;
 
-/** Returns a table with aligned columns and without spaces at the ends of its lines. */
+/** Formats rows as an aligned table without trailing whitespace. */
 export function alignColumns(rows: readonly (readonly string[])[]): string {
   const widths: number[] = [];
   for (const row of rows) {
@@ -164,12 +161,12 @@ export function alignColumns(rows: readonly (readonly string[])[]): string {
   return rows.map((row) => `${lineOf(row).trimEnd()}\n`).join("");
 }
 
-/** Counts characters. Like Docker, it ignores that a terminal shows some characters wider than others. */
+/** Counts code points. Like Docker, this ignores double-width characters. */
 function lengthOf(cell: string): number {
   return [...cell].length;
 }
 
-/** Returns an id, shortened to 12 digits unless `whole` is true. */
+/** Truncates an ID to 12 characters unless `whole` is true. */
 export function idText(id: string, whole: boolean): string {
   return whole ? id : id.slice(0, 12);
 }

@@ -2,14 +2,17 @@ import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 
-/** Returns a message of the daemon with the `FILE:LINE` of the part with which it begins, such as `service shop_db` or `policy db: tests.0`. */
+/** Prefixes a daemon message with the `FILE:LINE` of its subject, such as `service shop_db`. */
 export function withPlace(places: ReadonlyMap<string, string>, message: string): string {
   const [part, path] = message.split(": ");
   const place = places.get(`${part}: ${path}`) ?? places.get(part ?? "");
   return place === undefined ? message : `${place}: ${message}`;
 }
 
-/** Prints each reason of the daemon's refusal with its place, and throws ExitError 1. Throws an error about no place as it is. */
+/**
+ * Prints each problem in an API error with its source location, then throws ExitError(1). A single error with
+ * no location is rethrown unchanged.
+ */
 export async function refuseWithPlaces(
   context: CliContext,
   places: ReadonlyMap<string, string>,

@@ -3,8 +3,8 @@ import { unprintable } from "../../core/index.ts";
 const everyUnprintable = new RegExp(unprintable, "gu");
 
 /**
- * Escapes control characters, except those in `kept`, so that names and output from elsewhere cannot control the user's
- * terminal. JSON stays valid: it contains such characters only from U+007F on, and their escapes are those of JSON.
+ * Escapes control characters, except those in `kept`, to prevent terminal escape injection. JSON stays valid,
+ * because it only contains raw control characters from U+007F up, which get JSON-style escapes.
  */
 export function printable(text: string, kept = ""): string {
   return text.replace(everyUnprintable, (character) => {
@@ -14,13 +14,13 @@ export function printable(text: string, kept = ""): string {
   });
 }
 
-/** Shortens a text to `length` characters. The last one is then an ellipsis. */
+/** Truncates a string to `length` characters, including a trailing ellipsis. */
 export function shorten(text: string, length: number): string {
   const characters = [...text];
   return characters.length <= length ? text : `${characters.slice(0, length - 1).join("")}…`;
 }
 
-/** Returns a title and one line for each field of an object. */
+/** Formats an object as a title followed by one line per field. */
 export function fieldLines(title: string, fields: object): string {
   const entries = Object.entries(fields).map(
     ([name, value]) => [`${wordsOf(name)}:`, String(value)] as const,

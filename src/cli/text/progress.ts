@@ -3,19 +3,19 @@ import { type CliEnvironment, write } from "../context.ts";
 import { alignColumns } from "./listing.ts";
 import { printable, shorten } from "./printable.ts";
 
-/** The cells of a line of progress. The first cell names what the line is about. */
+/** One row of the progress table. The first cell identifies the row. */
 export type ProgressRow = readonly [string, ...string[]];
 
 /**
- * Shows how far a command is, on standard error, so that scripts find only results on standard output. A terminal gets a table that
- * changes in place. Anything else gets a plain line for each change.
+ * Shows progress on stderr, keeping stdout clean for scripts. On a terminal, it redraws a table in place.
+ * Otherwise, it prints one line per change.
  */
 export class Progress {
   readonly #environment: CliEnvironment;
   readonly #isTerminal: boolean;
-  /** The lines on the terminal. */
+  /** The lines currently on screen. */
   #drawn: readonly string[] = [];
-  /** The last plain line about each thing. */
+  /** The last line printed for each row, in non-terminal mode. */
   readonly #printed = new Map<string, string>();
 
   constructor(environment: CliEnvironment) {
@@ -23,14 +23,14 @@ export class Progress {
     this.#isTerminal = environment.terminals().stderr && environment.env.TERM !== "dumb";
   }
 
-  /** Shows the rows, and a summary below them. A terminal that is too low loses the last rows. */
+  /** Shows the rows and a summary line, dropping rows that don't fit the terminal's height. */
   async show(rows: readonly ProgressRow[], summary: string): Promise<void> {
     const text = this.#isTerminal ? this.#redraw(rows, summary) : this.#changes(rows, summary);
-    // A command must not fail because nobody reads its progress.
+    // A closed stderr must not fail the command.
     if (text !== "") await write(this.#environment.stderr, text).catch(() => {});
   }
 
-  /** Shows `what` until `work` has ended, with the seconds that have passed. Returns or throws as `work` does. */
+  /** Runs `work` while showing `what` and the elapsed seconds. */
   async during<T>(what: string, work: () => Promise<T>): Promise<T> {
     const ended = new AbortController();
     const step = this.#isTerminal ? 1 : 10;
@@ -41,13 +41,13 @@ export class Progress {
       }
     };
     await this.show([], `${what} …`);
-    count().catch(() => {}); // only the end of the work ends it
+    count().catch(() => {}); // aborted when the work finishes
     return work().finally(() => ended.abort());
   }
 
   /**
-   * How many rows fit. The cursor cannot return to lines that have left the terminal's top. The first line stays free too: tmux copies
-   * a screen to its history if it is erased from there.
+   * How many rows fit on screen, since the cursor can't return to lines that have scrolled off. The top line
+   * is kept free too, because erasing from there makes tmux copy the screen into its scrollback.
    */
   get mostRows(): number {
     if (!this.#isTerminal) return Number.POSITIVE_INFINITY;
@@ -55,9 +55,9 @@ export class Progress {
   }
 
   #redraw(rows: readonly ProgressRow[], summary: string): string {
-    const columns = this.#environment.terminals().size.columns || 80; // a new pseudo-terminal has the size 0
+    const columns = this.#environment.terminals().size.columns || 80; // a new PTY reports size 0
     const table = alignColumns(rows.slice(0, this.mostRows).map((row) => row.map((cell) => printable(cell))));
-    // A line that wraps would take two rows of the terminal.
+    // Truncate lines, since wrapping would throw off the row count.
     const lines = `${table}${printable(summary)}`.split("\n").map((line) => shorten(line, columns - 1));
     if (lines.join("\n") === this.#drawn.join("\n")) return "";
     // ECMA-48: CUU moves the cursor up, and ED erases from there to the end.

@@ -1,25 +1,25 @@
-// `weft policy suggest` turns flows into the policies that allow just those.
+// `weft policy suggest` generates least-privilege policies from observed flows.
 
 import type { Flow, FlowEnd } from "../../api/index.ts";
 import { type Peer, peerText } from "../../policy/index.ts";
 
-/** A network by its name, with its subnets. */
+/** The network to generate policies for. */
 export interface SuggestedNetwork {
   readonly name: string;
   readonly subnets: readonly string[];
 }
 
-/** The ports of each peer, by the peer's text. */
+/** Allowed ports, keyed by serialized peer. */
 type Rules = Map<string, Set<string>>;
 
-/** A service or a container that gets a policy. */
+/** The rules collected for one service or container. */
 interface Owner {
   readonly select: Peer;
   readonly ingress: Rules;
   readonly egress: Rules;
 }
 
-/** Returns a file of policies: one that closes the network, and one for each service or container that has flows. */
+/** Generates YAML with a default-deny policy and one policy per service or container in `flows`. */
 export function suggestPolicies(
   network: SuggestedNetwork,
   flows: readonly Flow[],
@@ -102,7 +102,7 @@ function peersFor(
         : { cidr: other.Address },
     ];
   if (other.Kind === "node") return [{ cidr: other.Address }];
-  // Tomorrow's clients of a published port have other addresses than today's.
+  // Allow any external address, since a published port's future clients will differ from those observed.
   return ["0.0.0.0/0", "::/0"].map((cidr) => {
     const except = subnets.filter((subnet) => subnet.includes(":") === cidr.includes(":"));
     return except.length === 0 ? { cidr } : { cidr, except };

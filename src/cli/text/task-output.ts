@@ -1,21 +1,21 @@
 import type { TaskOutput } from "../../api/index.ts";
 import { printable } from "./printable.ts";
 
-/** How {@link taskOutputLine} shows a line. */
+/** Formatting options for {@link taskOutputLine}. */
 export interface TaskOutputStyle {
   readonly timestamps: boolean;
   readonly isTerminal: boolean;
-  /** True leaves out the names of the task and of its node. */
+  /** Omit the task and node name prefix. */
   readonly isRaw?: boolean;
 }
 
-/** The characters that Unicode counts as line ends (UAX #14), and backspace, which also leads back to the line's beginning. */
+/** Unicode line breaks (UAX #14), plus backspace, which could also overwrite the line's prefix. */
 const lineEnds = /[\n\v\f\r\u0085\u2028\u2029\b]/g;
 const rfc3339 = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)$/;
 
 /**
- * Returns exactly one line, which begins with the name of its task. A task chooses the text, and its node chooses the time and its own
- * name. Neither can make the line look like a line of another task, or control a terminal.
+ * Formats a log entry as exactly one line, prefixed with its task name. The text, timestamp and node name are
+ * untrusted, so they are sanitized to prevent log spoofing and terminal escape injection.
  */
 export function taskOutputLine(
   { Task, Node, Time, Text }: TaskOutput,

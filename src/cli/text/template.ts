@@ -7,14 +7,14 @@ export type TemplatePart =
   /** The value of a field, or of the whole object if `path` is empty. */
   | { readonly kind: "field"; readonly path: readonly string[]; readonly json: boolean };
 
-/** Adds `--format` to a command. `flags` omits -f if another option has that name. */
+/** Adds `--format`. Override `flags` if the command uses -f for something else. */
 export function addFormatOption(command: Command, flags = "-f, --format <format>"): Command {
   return command.option(flags, "json, or a template such as '{{.Field}}'");
 }
 
 /**
- * Returns a function that prints an object as `--format` asks: as JSON or with a template. `usual` prints it if there is
- * no format, and `show` is as for {@link renderTemplate}. Throws UsageError for an invalid template.
+ * Builds a renderer for `--format`, which is `json` or a template. Falls back to `usual` if no format is
+ * given. See {@link renderTemplate} for `show`. Throws UsageError for an invalid template.
  */
 export function objectRenderer<T>(
   format: string | undefined,
@@ -28,8 +28,8 @@ export function objectRenderer<T>(
 }
 
 /**
- * Reads a template in the subset of Docker's format that weft supports: `{{.Field}}`, `{{.A.B}}`, `{{json .Field}}` and
- * `{{json .}}`, with text between them. `\t` and `\n` are a tab and a line break. Throws UsageError.
+ * Parses the supported subset of Docker's template syntax: literal text, `{{.Field}}`, `{{.A.B}}`, `{{json
+ * .Field}}`, `{{json .}}`, and the escapes `\t` and `\n`. Throws UsageError.
  */
 export function parseTemplate(source: string): readonly TemplatePart[] {
   const parts: TemplatePart[] = [];
@@ -56,10 +56,7 @@ function fieldPart(braces: string): TemplatePart {
   return { kind: "field", path: path.split(".").filter((name) => name !== ""), json: json !== undefined };
 }
 
-/**
- * Fills a template with the fields of an object. `show` returns the printed form of a text that is not printed as JSON.
- * Throws UsageError if the object lacks a field.
- */
+/** Renders a template, passing plain strings through `show`. Throws UsageError for a missing field. */
 export function renderTemplate(
   parts: readonly TemplatePart[],
   object: unknown,
@@ -79,8 +76,8 @@ function valueAt(object: unknown, path: readonly string[]): unknown {
   path.forEach((name, depth) => {
     const fields = typeof value === "object" && value !== null ? Object.entries(value) : [];
     const named = (wanted: string) => fields.find(([key, at]) => key === wanted && at !== undefined);
-    const field = named(name) ?? (name === "ID" ? named("Id") : undefined); // Docker's templates spell it so
-    // Each kind of event has attributes of its own, and one template serves all kinds.
+    const field = named(name) ?? (name === "ID" ? named("Id") : undefined); // Docker's spelling
+    // Attributes vary by event type, so a missing one renders as empty instead of failing.
     if (field === undefined && path[depth - 1] !== "Attributes") {
       throw unknownField(
         path.slice(0, depth + 1),
@@ -92,7 +89,7 @@ function valueAt(object: unknown, path: readonly string[]): unknown {
   return value;
 }
 
-/** Returns the error for an unknown field. `known` has the names of the fields that exist. */
+/** Builds the error for an unknown template field, listing the `known` fields. */
 export function unknownField(path: readonly string[], known: readonly string[]): UsageError {
   const fields = known.length === 0 ? "it has no fields" : `the fields are ${known.join(", ")}`;
   return new UsageError(`--format: no field .${path.join(".")}: ${fields}`);

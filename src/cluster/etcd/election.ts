@@ -1,20 +1,21 @@
 import type { Clock, Jobs } from "../../core/index.ts";
 import { type EtcdClient, toEtcd } from "../../store/index.ts";
 
-/** What a manager knows of the election. Only the leader runs the leader's jobs. */
+/** A manager's view of the leader election. Only the leader runs leader jobs. */
 export type Leadership = "leader" | "follower" | "no quorum";
 
 const key = toEtcd("leader");
-/** How long etcd keeps the lease of a silent leader, in seconds. */
+/** TTL of the leader's etcd lease. */
 const leaseSeconds = 5;
-/** A manager gives up after this time without an answer, in ms. With the time of one more attempt, it is shorter than the lease. */
+/** How long etcd may be unresponsive. Even with one more attempt, this is below the lease TTL. */
 const silenceMs = 3000;
 const attemptMs = 1000;
 const renewEveryMs = 500;
 
 /**
- * Tries to become the leader and to stay the leader, until `jobs` ends. Calls `onChange` after each attempt. The leader is the
- * manager whose lease holds a key in etcd. Two leaders for a moment would do no harm, because each decision is a transaction.
+ * Runs leader election until `jobs` stops, calling `onChange` after each attempt. The leader is the manager
+ * whose lease holds the leader key in etcd. Briefly having two leaders is safe, because every decision is a
+ * transaction.
  */
 export async function campaign(
   etcd: EtcdClient,
@@ -25,7 +26,7 @@ export async function campaign(
   let lease: string | undefined;
   let confirmed = clock.monotonic();
   const attempt = async (): Promise<Leadership> => {
-    const { kvs: [holder] = [] } = await etcd.call("kv/range", { key }, attemptMs); // etcd answers only with a quorum
+    const { kvs: [holder] = [] } = await etcd.call("kv/range", { key }, attemptMs); // this read requires a quorum
     if (holder === undefined) {
       lease = (await etcd.call("lease/grant", { TTL: leaseSeconds })).ID;
       const claim = {
@@ -41,7 +42,7 @@ export async function campaign(
   await jobs.add("election").repeat({ pauseMs: renewEveryMs, longestPauseMs: renewEveryMs }, async () => {
     const began = clock.monotonic();
     const leadership = await attempt().catch((error: unknown) => {
-      if (clock.monotonic() - confirmed <= silenceMs) return undefined; // etcd loses requests during its own elections
+      if (clock.monotonic() - confirmed <= silenceMs) return undefined; // etcd drops requests during a Raft election
       if (!jobs.signal.aborted) onChange("no quorum");
       throw error;
     });

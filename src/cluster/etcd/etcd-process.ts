@@ -9,33 +9,33 @@ import { findProgram } from "../../runtime/index.ts";
 import { EtcdClient } from "../../store/index.ts";
 import { etcdName, type NodeCredentials } from "../identity/index.ts";
 
-/** How this host's etcd takes part in the managers' etcd cluster. */
+/** Configuration of the local etcd member. */
 export interface EtcdConfig {
   readonly node: Id;
-  /** Where etcd listens for the other members, as a URL. */
+  /** The URL on which etcd listens for peers. */
   readonly listen: string;
-  /** The URLs of all members by their nodes, this node included. etcd needs them only until it has data. */
+  /** Peer URLs by node ID, including this node. etcd only uses them when it has no data yet. */
   readonly peers: ReadonlyMap<Id, string>;
-  /** Set for the first start of the first member. It keeps the members of an earlier etcd cluster out. */
+  /** Cluster token, set only when bootstrapping. It keeps out members of a previous etcd cluster. */
   readonly newCluster?: Id;
   readonly credentials: NodeCredentials;
 }
 
-/** etcd wants a port even for a Unix socket, and takes the whole text as a file name in its working directory. */
+/** etcd requires a port even for a Unix socket, and uses the whole string as a relative file name. */
 const socketName = "client:0";
-/** The pause before etcd starts again, in ms. */
+/** Delay before restarting etcd. */
 const restartMs = 500;
-/** After this time, in ms, a start of etcd counts as a success. */
+/** How long etcd must stay up for a start to count as successful. */
 const startedMs = 3000;
 
-/** Whether this host has the program that a cluster with several managers needs. */
+/** Whether etcd is installed. Clusters with multiple managers require it. */
 export function hasEtcd(): boolean {
   return findProgram("etcd") !== undefined;
 }
 
 /**
- * Keeps this host's etcd running. Only root can reach its client socket, and only the other managers' etcd can reach its peer port.
- * etcd is made to survive crashes, so weft ends it with SIGKILL and never waits for a quorum.
+ * Supervises the local etcd. Its client socket is root-only, and its peer port accepts only the other
+ * managers' etcd. Since etcd is crash-safe, it is stopped with SIGKILL, which never blocks on a quorum.
  */
 export class EtcdProcess {
   readonly client: EtcdClient;
@@ -53,12 +53,12 @@ export class EtcdProcess {
     this.client = new EtcdClient(join(folder, socketName));
   }
 
-  /** The last line that etcd has logged, or why it could not start. */
+  /** etcd's last log message, or the reason it failed to start. */
   get lastWords(): string {
     return this.#lastWords;
   }
 
-  /** Starts etcd unless it runs. etcd reads its own certificate for each connection, but has to restart for other CAs. */
+  /** Ensures etcd is running. It reloads its certificate per connection, but new CAs need a restart. */
   async run(config: EtcdConfig): Promise<void> {
     const former = this.#config?.credentials;
     const trusted = (ca = "") => ca.split("\n").sort().join(); // the order of the CAs does not matter
@@ -74,7 +74,7 @@ export class EtcdProcess {
     this.#supervision ??= { stop, ended: this.#supervise(stop.signal) };
   }
 
-  /** Ends etcd, also an etcd that has outlived an earlier daemon. Its data stays. */
+  /** Stops etcd, including one orphaned by a previous daemon. Keeps its data. */
   async stop(): Promise<void> {
     this.#supervision?.stop.abort();
     await this.#supervision?.ended;
@@ -87,7 +87,7 @@ export class EtcdProcess {
     while (lockHolder(database) !== undefined) await this.#clock.sleep(10);
   }
 
-  /** Ends etcd and deletes its data. */
+  /** Stops etcd and deletes its data. */
   async erase(): Promise<void> {
     await this.stop();
     rmSync(this.#folder, { recursive: true, force: true });
@@ -105,7 +105,7 @@ export class EtcdProcess {
       const ended = new AbortController();
       this.#clock.sleep(startedMs, ended.signal).then(
         () => job.succeed(),
-        () => {}, // etcd has ended before
+        () => {}, // etcd exited first
       );
       try {
         if (this.#config !== undefined) await this.#runOnce(this.#config, signal);
@@ -128,7 +128,8 @@ export class EtcdProcess {
     });
     createInterface(child.stderr).on("line", (line) => {
       const words = Array.from(line.matchAll(/"(?:msg|error)":"((?:[^"\\]|\\.)*)"/g), ([, text]) => text);
-      // etcd warns of its tokens at each start, although weft uses none. Users took that for the cause of a lost quorum.
+      // Skip etcd's startup warning about auth tokens. weft uses none, and users mistook it for the cause of
+      // quorum loss.
       if (words.length > 0 && !line.includes("simple token")) this.#lastWords = withAdvice(words.join(": "));
     });
     const kill = () => child.kill("SIGKILL");
@@ -137,13 +138,13 @@ export class EtcdProcess {
   }
 }
 
-/** Raft refuses a member that has lost entries which it had confirmed. The member has to get all records anew. */
+/** Explains Raft's error for a member that lost acknowledged entries and needs a full resync. */
 export function withAdvice(words: string): string {
   if (!/tocommit\(\d+\) is out of range/.test(words)) return words;
   return "its data is older than the others know it, as after a snapshot: on another manager, run weft node demote for this node, and then weft node promote";
 }
 
-/** The error for a host that cannot be one of several managers. */
+/** Builds the error for a host that can't be in a multi-manager setup because etcd is missing. */
 export function etcdMissing(host: string): WeftError {
   return new WeftError(
     "FEATURE_MISSING",
@@ -151,7 +152,10 @@ export function etcdMissing(host: string): WeftError {
   );
 }
 
-/** Returns etcd's settings as variables (etcd.io/docs/v3.4/op-guide/configuration). An unknown option would end etcd, a variable does not. */
+/**
+ * Configures etcd through environment variables, because unknown flags are fatal but unknown variables are
+ * not (etcd.io/docs/v3.4/op-guide/configuration).
+ */
 function settingsOf({ node, listen, peers, newCluster }: EtcdConfig): NodeJS.ProcessEnv {
   return {
     ETCD_NAME: node,
@@ -167,16 +171,16 @@ function settingsOf({ node, listen, peers, newCluster }: EtcdConfig): NodeJS.Pro
     ETCD_PEER_KEY_FILE: "peer.pem",
     ETCD_PEER_TRUSTED_CA_FILE: "ca.pem",
     ETCD_PEER_CLIENT_CERT_AUTH: "true",
-    ETCD_PEER_CERT_ALLOWED_CN: etcdName, // workers have certificates of the same CA
-    ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true", // a host may connect from another of its addresses
-    ETCD_PRE_VOTE: "true", // a member that returns after a cut causes no election
-    // A stack, or the removal of a network with all its addresses, is one transaction.
+    ETCD_PEER_CERT_ALLOWED_CN: etcdName, // worker certificates share the same CA
+    ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true", // a multihomed host may use another source address
+    ETCD_PRE_VOTE: "true", // avoids an election when a partitioned member rejoins
+    // Deploying a stack, or removing a network with all its addresses, is a single large transaction.
     ETCD_MAX_TXN_OPS: "1000000",
     ETCD_MAX_REQUEST_BYTES: String(128 * 1024 * 1024),
     ETCD_AUTO_COMPACTION_MODE: "revision",
-    ETCD_AUTO_COMPACTION_RETENTION: "1000", // a commit may have half a megabyte, and etcd takes no more writes at 2 GB
-    ETCD_SNAPSHOT_COUNT: "10000", // etcd keeps so many commits in memory
-    ETCD_UNSUPPORTED_ARCH: process.arch, // etcd 3.4 starts on arm64 only with this
+    ETCD_AUTO_COMPACTION_RETENTION: "1000", // commits can be 500 KB, and etcd stops accepting writes at 2 GB
+    ETCD_SNAPSHOT_COUNT: "10000", // number of commits kept in memory
+    ETCD_UNSUPPORTED_ARCH: process.arch, // required by etcd 3.4 on arm64
     ETCD_LOGGER: "zap",
     ETCD_LOG_LEVEL: "warn",
   };

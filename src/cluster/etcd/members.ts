@@ -3,19 +3,19 @@ import type { EtcdClient, Store } from "../../store/index.ts";
 import { nodeOf } from "../manager/nodes.ts";
 import { etcdMemberOf, type NodeRecord, nodeTable } from "../manager/records.ts";
 
-/** Returns the TCP port of a manager's etcd. It follows the managers' port, so it does not meet an etcd of another program. */
+/** Derives etcd's peer port from the manager port, to avoid clashing with an unrelated etcd. */
 export function etcdPort(managerPort: number): number {
   return managerPort + 1;
 }
 
-/** Returns the URL of a manager's etcd. */
+/** Returns a manager's etcd peer URL. */
 export function peerUrl(address: string, managerPort: number): string {
   return `https://${address.includes(":") ? `[${address}]` : address}:${etcdPort(managerPort)}`;
 }
 
 /**
- * Makes etcd's members match the nodes' roles, as far as etcd allows now. A new member votes only when it has all records, so a
- * manager that never starts costs no quorum. Throws STORE while etcd refuses the next step.
+ * Reconciles etcd membership with node roles. A new member stays a learner until it has caught up, so a
+ * manager that never starts can't break quorum. Throws STORE if etcd rejects the next step.
  */
 export async function keepMembers(
   store: Store,
@@ -23,7 +23,7 @@ export async function keepMembers(
   leader: Id,
   managerPort: number,
 ): Promise<void> {
-  // From here on, this host's etcd knows the latest members too.
+  // Reading in a transaction also ensures that the local etcd has the latest member list.
   const nodes = await store.transact((transaction) => nodeTable.list(transaction));
   const { header, members } = await etcd.call("cluster/member/list");
   const urlOf = ({ address }: NodeRecord) => peerUrl(address, managerPort);
@@ -36,9 +36,9 @@ export async function keepMembers(
 
   const own = nodes.find(({ id }) => id === leader);
   if (own?.role !== "manager") return; // the next leader removes this host's member
-  if (etcdMemberOf(own) === undefined) return record(own, { state: "voter", member: header.member_id }); // this host has founded the etcd cluster
+  if (etcdMemberOf(own) === undefined) return record(own, { state: "voter", member: header.member_id }); // this host bootstrapped the cluster
 
-  // A member without a node also remains if the leader dies before it has recorded a new member.
+  // Remove members that have no manager node, including any that a crashed leader added but never recorded.
   const isMemberOf = (node: NodeRecord, id: string) => node.role === "manager" && etcdMemberOf(node) === id;
   for (const { ID } of members)
     if (!nodes.some((node) => isMemberOf(node, ID))) await etcd.call("cluster/member/remove", { ID });
@@ -50,7 +50,7 @@ export async function keepMembers(
       await etcd.call("cluster/member/update", { ID: member.ID, peerURLs: [urlOf(node)] });
   }
 
-  // etcd takes one new member at a time.
+  // etcd allows only one learner at a time.
   const managers = nodeTable.list(store).filter(({ role }) => role === "manager");
   const next =
     managers.find(({ membership }) => membership?.state === "learner") ??
@@ -67,12 +67,13 @@ export async function keepMembers(
   await record(next, { state: "voter", member: learner });
 }
 
-/** A learner that lacks more commits does not get its vote. etcd applies so many in well under a second. */
+/** Maximum lag, in commits, for promoting a learner. etcd applies this many in well under a second. */
 const mostMissingCommits = 20;
 
 /**
- * Records that a learner has copied the records, if its etcd has nearly reached the store's revision. etcd itself only checks that the
- * learner has received the commits. Its vote would then hold all changes up until it has applied them. Throws the store's errors.
+ * Marks a learner as caught up once its revision is close to the store's. etcd only checks that a learner has
+ * received the log, so promoting it earlier would stall writes until it has applied the entries. Propagates
+ * store errors.
  */
 export async function noteCopy(store: Store, id: Id, revision: number): Promise<void> {
   if (store.revision - revision > mostMissingCommits) return;

@@ -4,28 +4,28 @@ import { keyOfP256 } from "../../api/index.ts";
 import { type Clock, type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 import { recordOf } from "../../store/index.ts";
 
-/** What a node may do in the cluster. A manager may also do all that a worker may. */
+/** A node's role. Managers have all worker permissions too. */
 export const Role = z.enum(["manager", "worker"]);
 export type Role = z.infer<typeof Role>;
 
-/** Who a node is. Its certificate proves both. */
+/** A node's ID and role, as attested by its certificate. */
 export interface NodeIdentity {
   readonly id: Id;
   readonly role: Role;
 }
 
-/** The name in the certificates of the managers' etcd. No node has it as its id. */
+/** Common name in etcd peer certificates. It can never be a valid node ID. */
 export const etcdName = "weft etcd";
 
-/** The cluster's certificate authority (CA). Both members are PEM texts. */
+/** The cluster's certificate authority. Both fields are PEM-encoded. */
 export const CertificateAuthority = recordOf({
   certificate: z.string(),
-  /** Who has this private key can act as any node. */
+  /** Anyone with this private key can impersonate any node. */
   key: z.string(),
 });
 export type CertificateAuthority = z.infer<typeof CertificateAuthority>;
 
-/** What a node needs to prove its identity and to check others. All members are PEM texts. */
+/** A node's mutual TLS credentials. All fields are PEM-encoded. */
 export const NodeCredentials = recordOf({
   certificate: z.string(),
   /** The node's private key. */
@@ -39,12 +39,12 @@ const hour = 3_600_000;
 const day = 24 * hour;
 const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 
-/** How long the CA is valid, in ms. */
+/** CA certificate lifetime in ms. */
 export const caLifetime = 20 * 365 * day;
-/** How long a node's certificate is valid, in ms, unless the cluster has another setting. */
+/** Default node certificate lifetime in ms. */
 export const defaultLifetime = 90 * day;
 
-/** Creates the CA of a new cluster. */
+/** Creates a self-signed CA for a cluster. */
 export async function createCa(cluster: Id, clock: Clock): Promise<CertificateAuthority> {
   const x509 = await loadX509();
   const keys = await newKeys();
@@ -53,7 +53,7 @@ export async function createCa(cluster: Id, clock: Clock): Promise<CertificateAu
     keys,
     ...validity(clock, caLifetime),
     extensions: [
-      new x509.BasicConstraintsExtension(true, 0, true), // 0: the nodes cannot sign certificates
+      new x509.BasicConstraintsExtension(true, 0, true), // path length 0: no intermediate CAs
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true),
       await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
@@ -64,10 +64,7 @@ export async function createCa(cluster: Id, clock: Clock): Promise<CertificateAu
 /** A private key and its signing request, both in PEM. */
 export type KeyRequest = { readonly key: string; readonly request: string };
 
-/**
- * Creates a private key for a node, and the signing request that the node sends to a manager. The key never leaves the
- * node. Both are PEM texts.
- */
+/** Generates a private key and a CSR to send to a manager. The key never leaves the node. */
 export async function createSigningRequest(): Promise<KeyRequest> {
   const x509 = await loadX509();
   const keys = await newKeys();
@@ -76,9 +73,9 @@ export async function createSigningRequest(): Promise<KeyRequest> {
 }
 
 /**
- * Returns a certificate (PEM) for the key of a signing request. The caller says whose key it is, so the request's own
- * subject and extensions do not count. `lifetime` is in ms. Throws INVALID_REQUEST if the request cannot be read, if its
- * key is of another kind than those of {@link createSigningRequest}, or if its sender does not have the key.
+ * Signs a CSR and returns a PEM certificate valid for `lifetime` ms. The identity comes from `holder`; the
+ * CSR's subject and extensions are ignored. Throws INVALID_REQUEST if the CSR is malformed, has a key other
+ * than ECDSA P-256, or has an invalid signature.
  */
 export async function signRequest(
   ca: CertificateAuthority,
@@ -109,31 +106,31 @@ export async function signRequest(
   return certificate.toString("pem");
 }
 
-/** Returns when a node should renew its certificate, in ms since 1970: after two thirds of its lifetime. */
+/** Returns when to renew a certificate, in Unix ms: two-thirds of the way through its lifetime. */
 export function renewalTime(certificate: string): number {
   const { validFrom, validTo } = new X509Certificate(certificate);
   const [signed, end] = [Date.parse(validFrom) + clockError, Date.parse(validTo)];
   return signed + ((end - signed) * 2) / 3;
 }
 
-/** Returns a digest of the public key in a certificate (PEM): the first half of its SHA-256, in hexadecimal. */
+/** Fingerprints a certificate's public key: the first 128 bits of its SHA-256, in hex. */
 export function keyOf(certificate: string | X509Certificate): string {
   const { publicKey } = typeof certificate === "string" ? new X509Certificate(certificate) : certificate;
   const key = publicKey.export({ type: "spki", format: "der" });
   return createHash("sha256").update(key).digest("hex").slice(0, 32);
 }
 
-/** Returns the role that a node's certificate (PEM) proves. */
+/** Extracts the role from a node's PEM certificate. */
 export function roleIn(certificate: string): Role {
   return /^OU=manager$/m.test(new X509Certificate(certificate).subject) ? "manager" : "worker";
 }
 
-/** Whether the CA with the first certificate in `ca` (PEM) signed a node's certificate. */
+/** Whether `certificate` was signed by the first CA in the PEM bundle `ca`. */
 export function isSignedBy(certificate: string, ca: string): boolean {
   return new X509Certificate(certificate).verify(new X509Certificate(ca).publicKey);
 }
 
-/** Loads the library on first use, because it takes long and most commands and daemons do not need it. */
+/** Loads the X.509 library lazily, since it is slow to import and rarely needed. */
 async function loadX509() {
   await import("reflect-metadata"); // the library fails to load without it
   return import("@peculiar/x509");
@@ -147,7 +144,7 @@ function pemOf(key: webcrypto.CryptoKey): string {
   return KeyObject.from(key).export({ type: "pkcs8", format: "pem" }).toString();
 }
 
-/** How late the clock of another node may be, in ms. So a certificate begins before it is signed. */
+/** Tolerated clock skew between nodes, in ms. Certificates are backdated by this much. */
 const clockError = hour;
 
 function validity(clock: Clock, lifetime: number) {
@@ -155,14 +152,14 @@ function validity(clock: Clock, lifetime: number) {
   return { notBefore: new Date(now - clockError), notAfter: new Date(now + lifetime) };
 }
 
-/** A signing request in PEM without headers (RFC 7468 §3, §7). */
+/** Matches a PEM-encoded CSR without headers (RFC 7468 §3, §7). */
 const requestInPem = /^-----BEGIN CERTIFICATE REQUEST-----([\w+/=\s]*)-----END CERTIFICATE REQUEST-----\s*$/;
-/** The first byte of every signing request in DER (X.690 §8.9). */
+/** The ASN.1 SEQUENCE tag, which starts every DER-encoded CSR (X.690 §8.9). */
 const sequenceTag = 0x30;
 
 /**
- * Returns the bytes of a signing request. The library's own reader of PEM can take days for a text of 200 characters. The library reads
- * bytes as such a text too, unless they begin with {@link sequenceTag}.
+ * Decodes a PEM CSR to DER, bypassing the library's PEM parser, which can take days on a crafted
+ * 200-character input. The library also treats raw bytes as PEM unless they start with {@link sequenceTag}.
  */
 function derOf(request: string): Uint8Array<ArrayBuffer> {
   const bytes = new Uint8Array(Buffer.from(requestInPem.exec(request)?.[1] ?? "", "base64"));

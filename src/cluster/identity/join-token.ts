@@ -2,35 +2,32 @@ import { createHash, timingSafeEqual, X509Certificate } from "node:crypto";
 import { type Random, WeftError } from "../../core/index.ts";
 import type { Role } from "./certificates.ts";
 
-/** The parts of a join token. */
+/** A parsed join token. */
 export interface JoinToken {
-  /** The digest of the CA's certificate. By it, a joining node recognises the cluster's managers. */
+  /** Digest of the CA certificate, which a joining node uses to authenticate the manager. */
   readonly caDigest: string;
-  /** The cluster's data path port. A node checks that it is free before it joins. */
+  /** The cluster's data path port, so that a node can check that it is free before joining. */
   readonly dataPort: number;
-  /** Whether the nodes talk by WireGuard. A node then joins with a public key. */
+  /** Whether the cluster uses WireGuard, in which case the join request includes a public key. */
   readonly usesWireguard: boolean;
   /** Whether the token expires and admits only one node. */
   readonly isSingleUse: boolean;
-  /** Proves to a manager that a node may join. */
+  /** Authorizes the node to join. */
   readonly secret: string;
 }
 
-/**
- * Returns a new token for joining the cluster of the CA's certificate (PEM). Like Docker's `SWMTKN-1-…-…`, it has
- * the certificate's digest and a secret.
- */
+/** Creates a join token. Like Docker's `SWMTKN-1-…`, it embeds the PEM `ca`'s digest and a secret. */
 export function createJoinToken(ca: string, dataPort: number, random: Random, usesWireguard = false): string {
   const port = String(dataPort).padStart(5, "0");
   return `WEFT-1-${digestOf(ca)}-${port}-${base36(random.bytes(16), 25)}${usesWireguard ? "-wg" : ""}`;
 }
 
-/** Returns a single-use token for the same cluster as a reusable token, with an unrelated secret. */
+/** Derives a single-use token from a reusable one by substituting a fresh secret. */
 export function createSingleUseToken(reusable: string, random: Random): string {
   return reusable.replace(/[0-9a-z]{25}(?=(-wg)?$)/, `${base36(random.bytes(16), 25)}-once`);
 }
 
-/** Parses a join token. Throws INVALID_JOIN_TOKEN, without the secret in the message. */
+/** Parses a join token. Throws INVALID_JOIN_TOKEN, never including the secret in the message. */
 export function parseJoinToken(text: string): JoinToken {
   const [, version, rest = ""] = /^WEFT-(\d+)-(.*)$/s.exec(text) ?? [];
   if (version === undefined)
@@ -52,13 +49,13 @@ export function parseJoinToken(text: string): JoinToken {
 }
 
 /**
- * Returns the role that a node gets with a join token. `tokens` are those of the cluster. Throws JOIN_TOKEN_REJECTED if
- * it is none of them, and INVALID_JOIN_TOKEN.
+ * Returns the role that a join token grants. Throws JOIN_TOKEN_REJECTED if it matches none of the cluster's
+ * `tokens`, or INVALID_JOIN_TOKEN if it is malformed.
  */
 export function roleOfToken(token: string, tokens: Readonly<Record<Role, string>>): Role {
   const secret = Buffer.from(parseJoinToken(token).secret);
   for (const role of ["manager", "worker"] as const) {
-    // The duration of === would tell how many characters are right.
+    // Compare in constant time to prevent timing attacks.
     if (timingSafeEqual(secret, Buffer.from(parseJoinToken(tokens[role]).secret))) return role;
   }
   throw new WeftError(
@@ -67,7 +64,7 @@ export function roleOfToken(token: string, tokens: Readonly<Record<Role, string>
   );
 }
 
-/** Returns the SHA-256 digest of a certificate (PEM) as it is written in join tokens. */
+/** Returns a PEM certificate's SHA-256 digest in base 36, as used in join tokens. */
 export function digestOf(certificate: string): string {
   return base36(createHash("sha256").update(new X509Certificate(certificate).raw).digest(), 50);
 }

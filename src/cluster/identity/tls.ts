@@ -16,52 +16,53 @@ import { digestOf, parseJoinToken } from "./join-token.ts";
 const { minVersion } = filteredTls;
 
 /**
- * What a node sends in a handshake, with some room, in bytes: a hello, perhaps twice and with post-quantum keys; then its own
- * certificate and the CA's, which have about 1300 bytes with the rest.
+ * Byte limits on a node's side of the TLS handshake, with headroom. The plaintext part is a ClientHello,
+ * possibly retried and with post-quantum keys. The encrypted part, including the node and CA certificates, is
+ * about 1300 bytes.
  */
 export const handshakeLimits = { plainBytes: 4096, encryptedBytes: 1500 };
 
 /**
- * Returns the options of a manager's TLS server. The server also accepts connections without a valid certificate, because
- * a joining node has none. So every request other than joining has to call {@link peerOf}.
+ * Returns the TLS options for a manager's server. Clients without a valid certificate are accepted because a
+ * joining node has none yet, so every handler except join must call {@link peerOf}.
  */
 export function serverTls({ certificate, key, ca }: NodeCredentials): TlsOptions {
   return {
     key,
-    cert: `${certificate}\n${ca}`, // a joining node reads the CA's certificate, see fetchCa()
+    cert: `${certificate}\n${ca}`, // joining nodes need the CA certificate; see fetchCa()
     ca,
     ...filteredTls,
-    sigalgs: "ecdsa_secp256r1_sha256", // a stranger could choose a key whose signatures are slow to check
-    ecdhCurve: "X25519", // a stranger could choose P-521, which takes ten times as long
+    sigalgs: "ecdsa_secp256r1_sha256", // an attacker could pick a key type that is slow to verify
+    ecdhCurve: "X25519", // an attacker could pick P-521, which is ten times slower
     requestCert: true,
     rejectUnauthorized: false,
-    // No resumed connections: each connection has to prove its key.
+    // Disable session resumption: every connection must prove possession of its key.
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
 }
 
-/** OpenSSL's copies of a node's credentials. To make one takes longer than a handshake. */
+/** Caches a secure context per set of credentials, as creating one costs more than a handshake. */
 const contexts = new WeakMap<object, SecureContext>();
 
 /**
- * Returns the options of a connection to a manager, for connectTls(). The other end has to prove
- * that it is a manager of the CA's cluster; its host name does not matter. A joining node has only `ca`, from
- * {@link fetchCa}. The connection fails with NOT_A_MANAGER, also for a former manager, or with an error of node:tls.
- * `isRemoved` must not throw: Node calls it where nobody can catch an error.
+ * Returns connectTls() options for dialing a manager. The server must present a manager certificate signed by
+ * the cluster CA; its hostname is not checked. A joining node passes only `ca`, from {@link fetchCa}. The
+ * connection fails with NOT_A_MANAGER (including for a removed manager) or a node:tls error. `isRemoved` must
+ * not throw, because the exception could not be caught.
  */
 export function clientTls(
   credentials: Partial<NodeCredentials> & Pick<NodeCredentials, "ca">,
   isRemoved: (id: Id) => boolean,
 ): ConnectionOptions {
   return {
-    // A getter, so that a damaged key fails a request, and nothing before it.
+    // Evaluated lazily so that a corrupt key fails the request rather than client setup.
     get secureContext() {
       const { certificate: cert, key, ca } = credentials;
       const context = contexts.get(credentials) ?? createSecureContext({ cert, key, ca, ...filteredTls });
       contexts.set(credentials, context);
       return context;
     },
-    rejectUnauthorized: true, // also if NODE_TLS_REJECT_UNAUTHORIZED is 0
+    rejectUnauthorized: true, // even if NODE_TLS_REJECT_UNAUTHORIZED is 0
     checkServerIdentity: (_host, peer) => {
       const { id, role } = identityIn(peer);
       if (role === "manager" && !isRemoved(id)) return undefined;
@@ -73,22 +74,23 @@ export function clientTls(
   };
 }
 
-/** A node at the other end of a connection. */
+/** The authenticated node at the other end of a TLS connection. */
 export interface Peer {
   readonly id: Id;
-  /** The digest of the public key that the node has proved; see {@link keyOf}. */
+  /** Digest of the public key the node authenticated with; see {@link keyOf}. */
   readonly key: string;
 }
 
-/** What was found of each connection's certificate. A stream asks before each message, and a signature is slow to check. */
+/** Caches certificate verification per connection, as it is slow and streams check every message. */
 const verified = new WeakMap<TLSSocket, ReturnType<typeof verify>>();
-/** The keys of the CAs that were used last. OpenSSL takes a millisecond to read a certificate. */
+/** Caches the most recently used CA keys. OpenSSL takes about 1 ms to parse a certificate. */
 let lastCas: { readonly text: string; readonly keys: readonly KeyObject[] } = { text: "", keys: [] };
 
 /**
- * Returns the node at the other end of a connection to a server with {@link serverTls}. `ca` has the cluster's CAs as they are now
- * (PEM). Throws CERTIFICATE_REJECTED unless one of them has signed the node's certificate, and it is still valid. A connection may
- * outlive both, so each request and each message of a stream has to call this function again.
+ * Authenticates the client of a server that uses {@link serverTls}. `ca` is the current CA bundle (PEM).
+ * Throws CERTIFICATE_REJECTED unless the client certificate is signed by one of those CAs and currently valid.
+ * A connection can outlive both the certificate and the CA, so call this for every request and stream
+ * message.
  */
 export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock): Peer {
   const known = verified.get(socket);
@@ -107,12 +109,12 @@ function verify(socket: TLSSocket, ca: string) {
     lastCas = { text: ca, keys: ca.split(/(?=-----BEGIN)/).map((one) => new X509Certificate(one).publicKey) };
   if (!lastCas.keys.some((key) => sent.verify(key)))
     throw refused("the node's certificate is not of this cluster, or its CA was replaced");
-  // Nothing reads a field before the signature is checked, because Node crashes on some made-up ones.
+  // Verify the signature before reading any field: Node crashes on some malformed fields.
   const peer = { id: identityIn(sent.toLegacyObject()).id, key: keyOf(sent) };
   return { ca, peer, start: Date.parse(sent.validFrom), end: Date.parse(sent.validTo) };
 }
 
-/** The error for a machine without a certificate. */
+/** The error for a client that presents no certificate. */
 function notANode(): WeftError {
   return new WeftError(
     "CERTIFICATE_REJECTED",
@@ -125,9 +127,10 @@ function refused(message: string): WeftError {
 }
 
 /**
- * Returns the CA's certificate (PEM) of a join token's cluster. A manager sends it, and the token has its digest. Do not
- * send the secret before a connection with {@link clientTls} and this certificate. Throws INVALID_JOIN_TOKEN,
- * MANAGER_UNREACHABLE, also if `signal` ends the attempt, and CERTIFICATE_REJECTED if the other end has another CA.
+ * Fetches the cluster's CA certificate (PEM) from a manager and verifies it against the digest in the join
+ * token. Only send the token's secret over a {@link clientTls} connection that trusts this certificate.
+ * Throws INVALID_JOIN_TOKEN, MANAGER_UNREACHABLE (including on abort), or CERTIFICATE_REJECTED if the server
+ * has a different CA.
  */
 export async function fetchCa(
   token: string,
@@ -136,10 +139,10 @@ export async function fetchCa(
   signal: AbortSignal,
 ): Promise<string> {
   const { caDigest } = parseJoinToken(token);
-  const socket = connectTls({ host, port, minVersion, ca: [], rejectUnauthorized: false }); // the digest decides, not the chain
+  const socket = connectTls({ host, port, minVersion, ca: [], rejectUnauthorized: false }); // verified by digest, not by chain
   try {
     await once(socket, "secureConnect", { signal });
-    const ca = socket.getPeerX509Certificate()?.issuerCertificate?.toString(); // the CA that signs comes first
+    const ca = socket.getPeerX509Certificate()?.issuerCertificate?.toString(); // the signing CA comes first
     if (ca !== undefined && digestOf(ca) === caDigest) return ca;
   } catch (error) {
     const cause = signal.aborted ? signal.reason : error;

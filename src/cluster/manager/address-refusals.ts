@@ -13,7 +13,7 @@ import type { StoreReader } from "../../store/index.ts";
 import type { AddressLack } from "../plugins/records.ts";
 import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
 
-/** Whether an endpoint may have the address: it is neither the subnet's own nor its broadcast address, nor reserved. */
+/** Whether an endpoint may use the address: not a network, broadcast, gateway or reserved one. */
 export function isAssignable({ subnet, reserved, gateway }: ClusterSubnet, address: IpAddress): boolean {
   if (!contains(subnet, address) || address === gateway || Object.values(reserved).includes(address))
     return false;
@@ -23,7 +23,7 @@ export function isAssignable({ subnet, reserved, gateway }: ClusterSubnet, addre
   return value !== first && (family === 6 || value !== last);
 }
 
-/** Returns the subnet of a network that has an address. Throws ADDRESS_OUT_OF_RANGE. */
+/** Returns the network's subnet that contains `address`. Throws ADDRESS_OUT_OF_RANGE. */
 export function subnetWith({ name, subnets }: ClusterNetwork, address: IpAddress): ClusterSubnet {
   const found = subnets.find(({ subnet }) => contains(subnet, address));
   if (found !== undefined) return found;
@@ -47,10 +47,10 @@ export function refuseUnassignable(
     );
 }
 
-/** Returns how a feature calls one of its records in a message. Undefined if it has no such record. */
+/** Returns the display name of a feature's record, or undefined if the ID is unknown. */
 export type NameOf = (id: Id) => string | undefined;
 
-/** The holder may keep the address only as a spare one. So the error names the network for withFreeAddresses(). */
+/** The address may only be a spare, so the error carries the network for withFreeAddresses() to recall. */
 export function inUse(
   reader: StoreReader,
   { id }: ClusterNetwork,
@@ -65,7 +65,7 @@ export function inUse(
   });
 }
 
-/** Returns the error for a fixed address of another owner. */
+/** Returns the error for a fixed address that belongs to another owner. */
 export function fixedForOther(
   { id }: ClusterNetwork,
   address: IpAddress,
@@ -88,7 +88,7 @@ function described(holder: Id, nameOf: NameOf | undefined): string {
   return nameOf?.(holder) ?? `${shortId(holder)} (see weft inspect ${shortId(holder)} on a manager)`;
 }
 
-/** Returns the error for a worker that has `count` addresses, which is its whole share. */
+/** Returns the error for a worker that has reached its quota of `count` addresses. */
 export function overQuota({ name }: ClusterNetwork, subnet: Prefix, count: number): WeftError {
   return new WeftError(
     "QUOTA_EXCEEDED",
@@ -96,7 +96,10 @@ export function overQuota({ name }: ClusterNetwork, subnet: Prefix, count: numbe
   );
 }
 
-/** Returns the error by which withFreeAddresses() knows what to get: from the nodes' spare addresses, or from the network's plugin. */
+/**
+ * Returns the error that tells withFreeAddresses() which addresses to obtain, either by recalling spares from
+ * nodes or from the IPAM plugin.
+ */
 export function lacking({ id, name, ipam }: ClusterNetwork, lack: Omit<AddressLack, "network">): WeftError {
   const message =
     lack.chosen.length > 0

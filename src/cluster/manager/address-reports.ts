@@ -4,19 +4,19 @@ import { skipAhead } from "./addresses.ts";
 import { statusOf } from "./node-status.ts";
 import { networkTable, nodeTable } from "./records.ts";
 
-/** How long after its start a manager waits for the nodes' reports, and how often it looks, in ms. */
+/** How long a manager waits for address reports after startup, and the polling interval. */
 const reportsWithinMs = 5000;
 const checkEveryMs = 50;
 
 /**
- * Knows which nodes have told a manager their addresses since its start. A sole manager cannot see whether its store is a backup or a
- * snapshot, so any address that is free in its records may be in use.
+ * Tracks which nodes have reported their addresses since the manager started. A single manager cannot tell
+ * whether its store was restored from a backup or snapshot, so any address recorded as free may be in use.
  */
 export class AddressReports {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #awaited = new Set<Id>();
-  /** The end of the wait, in ms of the monotonic clock. */
+  /** When to stop waiting, in monotonic ms. */
   #end = 0;
 
   constructor(store: Store, clock: Clock) {
@@ -24,23 +24,23 @@ export class AddressReports {
     this.#clock = clock;
   }
 
-  /** Expects a report of each node except the manager's own, whose addresses are in the same store. */
+  /** Expects a report from every node except the local one, which shares the manager's store. */
   expect(own: Id): void {
     for (const { id } of nodeTable.list(this.#store)) if (id !== own) this.#awaited.add(id);
     this.#end = this.#clock.monotonic() + reportsWithinMs;
   }
 
-  /** Notes that the records have all addresses of a node. */
+  /** Notes that all of a node's addresses have been recorded. */
   hear(node: Id): void {
     this.#awaited.delete(node);
   }
 
-  /** Whether reports are missing. */
+  /** Whether any reports are outstanding. */
   get isWaiting(): boolean {
     return this.#awaited.size > 0;
   }
 
-  /** Resolves when the manager may give out free addresses. Throws the store's errors. */
+  /** Resolves once it is safe to allocate addresses. Propagates store errors. */
   async untilComplete(): Promise<void> {
     if (!this.isWaiting) return;
     const mayCome = (node: Id) => !["down", "away"].includes(statusOf(this.#store, node).state);

@@ -25,46 +25,49 @@ import {
 } from "./address-refusals.ts";
 import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
 
-/** What a node says about its addresses in one subnet, and what it needs. */
+/** The addresses a node holds in one subnet, and those it is requesting. */
 export interface AddressRequest {
   readonly subnet: Prefix;
-  /** The addresses that the node has, in use or spare. */
+  /** Addresses the node currently holds, whether in use or spare. */
   readonly kept: readonly IpAddress[];
-  /** Addresses that the node needs besides, because a user chose them. */
+  /** Specific additional addresses requested by a user. */
   readonly chosen: readonly IpAddress[];
-  /** How many further addresses the node would like to have. It gets fewer if fewer are free. */
+  /** Number of additional addresses to allocate. The node gets fewer if the subnet runs out. */
   readonly count: number;
-  /** The revision of the last {@link AssignedAddresses} that the node knows. 0 if it knows none. */
+  /** The last {@link AssignedAddresses} revision the node has seen, or 0 if none. */
   readonly revision: number;
-  /** The most addresses that the node may have afterwards. It keeps more if it has more already. Default: no limit. */
+  /** Maximum addresses for the node; any existing excess is kept. Default: unlimited. */
   readonly quota?: number;
-  /** Returns how messages call an owner or a holder that is no node. Default: by its id. */
+  /** Names an owner or holder other than a node in error messages. Defaults to its ID. */
   readonly nameOf?: NameOf;
-  /** Addresses that the node must not get by chance, because the same transaction will choose them. */
+  /** Excluded from dynamic allocation because this transaction will request them explicitly. */
   readonly avoided?: readonly IpAddress[];
-  /** Whether the node may have the fixed addresses of an owner; see fixAddresses(). Default: no. */
+  /** Whether the node may use `owner`'s fixed addresses; see fixAddresses(). Default: false. */
   readonly mayUse?: (owner: Id) => boolean;
 }
 
-/** All addresses that a holder has in a subnet. A holder is a node, or something that a feature gives addresses to. */
+/** The addresses in a subnet assigned to one holder: a node, or an object managed by a feature. */
 const AssignedAddresses = recordOf({
   network: IdText,
   holder: IdText,
-  /** Grows with each change. */
+  /** Incremented on every change. */
   revision: z.number(),
   addresses: arrayOf(AddressText),
-  /** Set if the node has said in its last request that it has exposed the network. */
+  /** Set if the node's last request reported that it exposes the network to the host. */
   exposed: z.literal(true).optional(),
 });
 export type AssignedAddresses = z.infer<typeof AssignedAddresses>;
 
-/** Each holder's addresses, by `NETWORK/HOLDER/SUBNET`. The nodes on a network get them, so that none can claim another's address. */
+/**
+ * Assigned addresses, keyed by `NETWORK/HOLDER/SUBNET`. Replicated to the nodes on the network so that no
+ * node can claim another's address.
+ */
 export const assignedTable = new ClusterTable({
   name: "assigned",
   schema: AssignedAddresses,
   audience: "subscribers",
 });
-/** The networks whose records each node gets, by `NODE/NETWORK`. A node that has addresses of a network is among them. */
+/** Network subscriptions, keyed by `NODE/NETWORK`. Holding an address implies a subscription. */
 export const subscriptionTable = new ClusterTable({
   name: "subscriptions",
   schema: IdText,
@@ -72,20 +75,20 @@ export const subscriptionTable = new ClusterTable({
   endsWithNode: true,
   topicOf: (network) => network,
 });
-/** The holder of each address, by `NETWORK/ADDRESS`. This record makes an address unique. */
+/** The holder of each address, keyed by `NETWORK/ADDRESS`. Enforces address uniqueness. */
 export const takenTable = new ClusterTable({ name: "taken", schema: IdText, audience: "managers" });
-/** The address that was chosen last, by `NETWORK/SUBNET`. */
+/** The most recently allocated address, keyed by `NETWORK/SUBNET`. */
 const lastTable = new ClusterTable({ name: "last", schema: AddressText, audience: "managers" });
 /**
- * The owner of each fixed address, by `NETWORK/ADDRESS`. Nodes get this table, so that no node keeps a fixed address as a spare. If the
- * owner lets go while a node has the address, the network is the owner until the node lets go too.
+ * The owner of each fixed address, keyed by `NETWORK/ADDRESS`. Replicated to all nodes so that none keeps a
+ * fixed address as a spare. If the owner releases an address that a node still holds, the network owns it
+ * until the node releases it too.
  */
 export const fixedTable = new ClusterTable({
   name: "fixed-addresses",
   schema: IdText,
   audience: "all nodes",
 });
-/** The tables of this file. */
 export const addressTables: readonly AnyTable[] = [
   assignedTable,
   subscriptionTable,
@@ -95,16 +98,17 @@ export const addressTables: readonly AnyTable[] = [
 ];
 
 /**
- * Gives a node addresses of a network. Returns all addresses that the node has in the subnet afterwards.
+ * Allocates addresses to a node and returns its full assignment in the subnet.
  *
- * The node names the addresses that it has. The others become free, but only if the node knows the last answer. Otherwise
- * that answer was lost, or the request was under way for so long that the node has got new addresses since then.
+ * The request lists the addresses the node holds. Unlisted ones are freed only if the node has seen the
+ * latest revision. If it has not, either a response was lost or the request was delayed and the node has
+ * received new addresses since.
  *
- * After a backup has replaced the manager's store, the node may know a later answer. An address that the node names is missing in the
- * answer if another holder has it, or if the network's IPAM plugin has not given it.
+ * After a restore from backup, the node's revision may be ahead of the store's. A listed address is omitted
+ * from the result if another holder has it or the IPAM plugin has not leased it.
  *
- * Throws ADDRESS_IN_USE and ADDRESS_OUT_OF_RANGE. Throws NO_AVAILABLE_ADDRESSES or QUOTA_EXCEEDED if the node would like further
- * addresses and gets none. The transaction then writes nothing.
+ * Throws ADDRESS_IN_USE or ADDRESS_OUT_OF_RANGE. Throws NO_AVAILABLE_ADDRESSES or QUOTA_EXCEEDED if more
+ * addresses were requested and none could be allocated. Nothing is written on failure.
  */
 export function assignAddresses(
   transaction: Transaction,
@@ -129,7 +133,7 @@ export function assignAddresses(
   const own = former.addresses;
   const ownerOf = (address: IpAddress) => fixedTable.get(transaction, `${network.id}/${address}`);
   const holderOf = (address: IpAddress) => takenTable.get(transaction, `${network.id}/${address}`);
-  /** Whether the node can have an address. It takes a fixed one from its former holder, which may be lost. */
+  /** Tries to claim an address. A fixed one is revoked from its last holder, which may be down. */
   const claim = (address: IpAddress) => {
     const [owner, holder] = [ownerOf(address), holderOf(address)];
     if (owner === undefined || holder === node) return (holder ?? node) === node;
@@ -140,7 +144,7 @@ export function assignAddresses(
   const leased = network.ipam && new Set(leasedIn(transaction, network.id));
   const isLeased = (address: IpAddress) => leased?.has(address) ?? true;
 
-  // `held` has all addresses that the node will have. `assigned` lacks those that it has without knowing it.
+  // `held` includes addresses the node holds but does not know about; `assigned` excludes them.
   const named = new Set(kept);
   const held = new Set(revision >= former.revision ? own.filter((address) => named.has(address)) : own);
   const hold = (address: IpAddress) => {
@@ -184,12 +188,12 @@ export function assignAddresses(
   return putAssigned(transaction, prefix, former, addresses);
 }
 
-/** Whether somebody has an address, or it is fixed. */
+/** Whether an address is assigned or fixed. */
 export function isNeeded(reader: StoreReader, network: Id, address: IpAddress): boolean {
   return takenTable.has(reader, `${network}/${address}`) || fixedTable.has(reader, `${network}/${address}`);
 }
 
-/** Takes one address from its holder. */
+/** Revokes one address from its holder. */
 export function takeAway(
   transaction: Transaction,
   network: Id,
@@ -212,7 +216,7 @@ function free(transaction: Transaction, network: Id, address: IpAddress): void {
   if (fixedTable.get(transaction, key) === network) fixedTable.delete(transaction, key);
 }
 
-/** An IPAM plugin has to agree to a chosen address. */
+/** Throws unless the network's IPAM plugin, if any, has leased all of `addresses`. */
 export function refuseUnleased(
   reader: StoreReader,
   network: ClusterNetwork,
@@ -242,7 +246,7 @@ function putAssigned(
   return record;
 }
 
-/** Returns how many addresses of a network each holder has. Those without any are left out. */
+/** Counts a network's addresses per holder, omitting holders that have none. */
 export function holdersOf(reader: StoreReader, network: Id): ReadonlyMap<Id, number> {
   const counts = new Map<Id, number>();
   for (const { holder, addresses } of assignedTable.list(reader, `${network}/`))
@@ -250,7 +254,7 @@ export function holdersOf(reader: StoreReader, network: Id): ReadonlyMap<Id, num
   return counts;
 }
 
-/** Records whether a node has exposed a network. `assigned` are its present addresses in `subnet`. */
+/** Records whether a node exposes a network. `assigned` is its current assignment in `subnet`. */
 export function noteExposure(
   transaction: Transaction,
   subnet: Prefix,
@@ -262,19 +266,22 @@ export function noteExposure(
     assignedTable.put(transaction, `${network}/${holder}/${subnet}`, { ...assigned, exposed });
 }
 
-/** Whether a node is on a network only for its own programs. It then has one address in each subnet, and an endpoint would need another. */
+/**
+ * Whether a node only exposes the network to host processes. It then holds exactly one address per subnet;
+ * any endpoint would need a second.
+ */
 export function onlyExposes(reader: StoreReader, network: Id, node: Id): boolean {
   return assignedTable
     .list(reader, `${network}/${node}/`)
     .every(({ addresses, exposed }) => exposed === true && addresses.length === 1);
 }
 
-/** Whether a node has addresses of a network. */
+/** Whether a node holds any address in the network. */
 export function holdsAddresses(reader: StoreReader, network: Id, node: Id): boolean {
   return assignedTable.list(reader, `${network}/${node}/`).some(({ addresses }) => addresses.length > 0);
 }
 
-/** Makes all addresses of a network free, or only those of one holder. */
+/** Frees all of a network's addresses, or only those of `holder`. */
 export function freeAll(transaction: Transaction, network: Id, holder?: Id): void {
   const prefix = holder === undefined ? `${network}/` : `${network}/${holder}/`;
   for (const { addresses } of assignedTable.list(transaction, prefix))
@@ -286,15 +293,16 @@ export function freeAll(transaction: Transaction, network: Id, holder?: Id): voi
   for (const { id } of nodeTable.list(transaction)) subscriptionTable.delete(transaction, `${id}/${network}`);
 }
 
-/** Lets a node get the records of a network, until the network's end. */
+/** Subscribes a node to a network's records until the network is removed. */
 export function subscribe(transaction: Transaction, node: Id, network: Id): void {
   if (!subscriptionTable.has(transaction, `${node}/${network}`))
     subscriptionTable.put(transaction, `${node}/${network}`, network);
 }
 
 /**
- * Continues the search for free addresses 3/8 of a subnet further. After a restore, the next addresses are the ones that nodes most
- * likely have got since the backup. With half a subnet, a second call would return to them.
+ * Advances the allocation cursor by 3/8 of each subnet. After a restore, the addresses just past the cursor
+ * are the most likely to have been allocated since the backup. Skipping half would land on them again after a
+ * second call.
  */
 export function skipAhead(transaction: Transaction, { id, subnets }: ClusterNetwork): void {
   for (const { subnet, range } of subnets) {
@@ -307,15 +315,15 @@ export function skipAhead(transaction: Transaction, { id, subnets }: ClusterNetw
   }
 }
 
-/** Returns the addresses that a node has in a subnet of a network. */
+/** Returns a node's assignment in a subnet, or an empty one. */
 export function assignedTo(reader: StoreReader, network: Id, node: Id, subnet: Prefix): AssignedAddresses {
   const known = assignedTable.get(reader, `${network}/${node}/${subnet}`);
   return known ?? { network, holder: node, revision: 0, addresses: [] };
 }
 
 /**
- * Returns free addresses of a subnet's range that are not in `assigned`: `count`, or fewer if there are no more. It begins
- * after the address that was chosen last, so that an address is not used again at once. With an IPAM plugin, only what that has given is free.
+ * Picks up to `count` free addresses in the subnet's range, excluding `assigned`. Starts after the last
+ * allocated address to avoid immediate reuse. With an IPAM plugin, only leased addresses are eligible.
  */
 function chooseFree(
   transaction: Transaction,

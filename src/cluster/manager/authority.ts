@@ -12,7 +12,7 @@ import { votersAmong } from "./records.ts";
 import { certificatesOf, newTokens } from "./rotation.ts";
 import { findToken, singleUseTokenTable, tokenKey } from "./single-use-tokens.ts";
 
-/** A manager as the cluster's certificate authority. It lets nodes join by their tokens, and signs their certificates. */
+/** The cluster's certificate authority. Validates join tokens and issues node certificates. */
 export class Authority {
   readonly #store: Store;
   readonly #clock: Clock;
@@ -24,12 +24,12 @@ export class Authority {
     this.#random = random;
   }
 
-  /** The certificates of the cluster's CAs (PEM), the one that signs first. */
+  /** The cluster's CA bundle (PEM), with the signing CA first. */
   get ca(): string {
     return certificatesOf(this.#cluster.cas).keys.join("\n");
   }
 
-  /** Returns the reusable join token of a role. */
+  /** Returns the reusable join token for a role. */
   joinToken(role: Role): string {
     return this.#cluster.tokens[role];
   }
@@ -44,7 +44,10 @@ export class Authority {
     });
   }
 
-  /** Replaces a role's reusable token, which also revokes its single-use tokens. Existing nodes are unaffected. */
+  /**
+   * Replaces a role's reusable token, which also revokes its single-use tokens. Existing nodes are
+   * unaffected.
+   */
   async rotateToken(role: Role): Promise<string> {
     const token = newTokens(this.#cluster.cas, fabricIn(this.#store), this.#random)[role];
     await this.#store.transact((transaction) => {
@@ -57,20 +60,23 @@ export class Authority {
     return token;
   }
 
-  /** Returns the role that a join token gives. Throws INVALID_JOIN_TOKEN and JOIN_TOKEN_REJECTED. */
+  /** Returns the role a join token grants. Throws INVALID_JOIN_TOKEN or JOIN_TOKEN_REJECTED. */
   roleOfToken(token: string): Role {
     if (parseJoinToken(token).isSingleUse) return findToken(this.#store, token, this.#clock.now()).role;
     return roleOfToken(token, this.#cluster.tokens);
   }
 
-  /** Lets a node join. `source` is the address from which it asks. Throws as {@link roleOfToken}, signRequest() and addNode() do. */
+  /**
+   * Adds a node to the cluster. `source` is the request's source address. Propagates errors from
+   * {@link roleOfToken}, signRequest() and addNode().
+   */
   async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<Joined> {
     const identity = { id: newId(this.#random), role: this.roleOfToken(token) };
     const { Certificate, certified } = await this.#certify(identity, SigningRequest, source);
     await this.#store.transact((transaction) => {
       if (parseJoinToken(token).isSingleUse)
         singleUseTokenTable.delete(transaction, findToken(transaction, token, this.#clock.now()).key);
-      else roleOfToken(token, clusterIn(transaction).tokens); // it may have been replaced meanwhile
+      else roleOfToken(token, clusterIn(transaction).tokens); // the token may have been rotated
       addNode(transaction, identity, Node, source, this.#clock);
       recordKey(transaction, identity.id, certified);
     });
@@ -78,8 +84,9 @@ export class Authority {
   }
 
   /**
-   * Returns a new certificate for a node, with the role that the node has now. `key` is the key that the node has proved, and is
-   * absent for this manager's own certificate. Throws INVALID_REQUEST, NODE_REMOVED, KEY_ROTATION_IN_PROGRESS and the errors of recordKey().
+   * Issues a new certificate with the node's current role. `key` is the key the node authenticated with,
+   * omitted when this manager renews its own certificate. Throws INVALID_REQUEST, NODE_REMOVED,
+   * KEY_ROTATION_IN_PROGRESS, or any error from recordKey().
    */
   async renew(
     { id, key }: Pick<Peer, "id"> & Partial<Peer>,
@@ -94,7 +101,7 @@ export class Authority {
           "CERTIFICATE_REJECTED",
           "a manager signs its own certificate: it has to reach a majority of the managers first",
         );
-      // The record must not name the former CA if another manager has just answered the same request with the new one.
+      // Don't record the old CA: another manager may have just served the same request with the new one.
       if (certified.issuer !== keyOf(clusterIn(transaction).cas.keys[0].certificate))
         throw new WeftError(
           "KEY_ROTATION_IN_PROGRESS",
@@ -105,7 +112,10 @@ export class Authority {
     return { Certificate };
   }
 
-  /** Notes that a machine at `source` has proved a key of a node. Writes only if that is news; see isUsedElsewhere() and isRival(). */
+  /**
+   * Records that a node's key was used from `source`. Writes only if something changed; see `isUsedElsewhere`
+   * and `isRival`.
+   */
   async noteKey(peer: Peer, source: string): Promise<void> {
     if (isUsedElsewhere(this.#store, peer, source))
       await this.#store.transact((transaction) => recordUse(transaction, peer, source));
@@ -136,8 +146,8 @@ export class Authority {
   }
 
   /**
-   * Returns a certificate for a manager's etcd. It is valid as long as a CA, because nobody could renew it without etcd, and a
-   * manager has the CA's key anyway. Throws NOT_A_MANAGER, INVALID_REQUEST and NODE_REMOVED.
+   * Issues a certificate for a manager's etcd member. It lasts as long as a CA, because renewal requires a
+   * working etcd and managers hold the CA key anyway. Throws NOT_A_MANAGER, INVALID_REQUEST or NODE_REMOVED.
    */
   async certifyEtcd(id: Id, signingRequest: string): Promise<Renewed> {
     const { role, hostname, address } = await this.#store.transact((transaction) => nodeOf(transaction, id));

@@ -23,15 +23,19 @@ import { nodeOf, removeNode } from "./nodes.ts";
 import { type NodeRecord, networkTable, nodeTable, removedManagerTable } from "./records.ts";
 import { singleUseTokenTable } from "./single-use-tokens.ts";
 
-/** A backup has lines of JSON: this head, and then pieces of the entries. Each line is a member of the gzip file (RFC 1952 §2.2). */
+/**
+ * A backup is in JSON Lines format: this header, followed by chunks of entries. Each line is a separate gzip
+ * member (RFC 1952 §2.2).
+ */
 const Head = z.object({ format: z.literal("weft cluster 3"), entries: z.int() });
 const Piece = z.array(z.object({ key: z.string(), value: z.unknown() }));
-/** The most bytes of a backup without its compression. */
+/** Maximum uncompressed size of a backup. */
 const mostBytes = 2 ** 30;
 
 /**
- * Returns all records of a cluster as they are now, secrets included, in compressed pieces. Changes go on meanwhile. Throws INVALID_REQUEST
- * if a restore would refuse the file for its size, and STORE if one of `tables` cannot read its record.
+ * Snapshots all cluster records, including secrets, as compressed chunks, without blocking writes. Throws
+ * INVALID_REQUEST if the backup would be too large to restore, or STORE if a record fails its table's
+ * validation.
  */
 export async function backupOf(
   records: StoreReader,
@@ -66,7 +70,7 @@ function checkRecords(entries: readonly StoreEntry[], tables: readonly AnyTable[
   }
 }
 
-/** Returns a store in memory with the records of a backup. Throws INVALID_REQUEST, also if one of `tables` cannot read its record. */
+/** Loads a backup into an in-memory store. Throws INVALID_REQUEST if the file or a record is invalid. */
 export async function readBackup(file: Uint8Array, tables: readonly AnyTable[]): Promise<Store> {
   try {
     const store = new MemoryStore();
@@ -101,8 +105,8 @@ function* linesIn(bytes: Buffer): Iterable<Buffer> {
 }
 
 /**
- * Removes the nodes of a backup that had one of `addresses`. A new host has these addresses now, so those nodes are gone, and the new
- * host can take their names.
+ * Removes restored nodes that had any of `addresses`. The new host now has those addresses, so the nodes must
+ * be gone and their names can be reused.
  */
 export function removeNodesAt({ store, tables }: Manager, addresses: readonly string[]): Promise<void> {
   return store.transact((transaction) => {
@@ -121,7 +125,7 @@ export function removeNodesAt({ store, tables }: Manager, addresses: readonly st
   });
 }
 
-/** Changes the records of a backup so that the node `manager` is the only manager. The other managers become workers. */
+/** Rewrites restored records to make `manager` the only manager and demote the others. */
 export function takeOver(store: Store, manager: Id, clock: Clock, random: Random): Promise<void> {
   const now = clock.now();
   return store.transact((transaction) => {
@@ -129,7 +133,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     makeSoleManager(transaction, manager);
     for (const node of nodes) {
       if (node.role === "manager") removedManagerTable.put(transaction, node.id, true);
-      // The node may have a newer certificate than the backup knows, and says again how it is.
+      // The node's certificate may be newer than the backup, and it will report its status again.
       openKeys(transaction, node);
       const status = statusOf(transaction, node.id);
       for (const table of statusTables) table.deleteAll(transaction, node.id);
@@ -138,12 +142,12 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     }
     removedManagerTable.delete(transaction, manager);
     singleUseTokenTable.deleteAll(transaction); // they may have been used since the backup
-    // The nodes may have got addresses since the backup. A recall makes each node name all addresses that it uses.
+    // Addresses may have been allocated since the backup. A recall makes every node report those in use.
     for (const network of networkTable.list(transaction)) {
       networkTable.put(transaction, network.id, { ...network, recalls: now });
       skipAhead(transaction, network);
     }
-    // The nodes may have stopped using the backup's key. With that key again, IPsec would count its packets from 1 a second time.
+    // The backup's key may have been retired. Reusing it would repeat IPsec sequence numbers.
     const fabric = fabricIn(transaction);
     fabricTable.put(transaction, settingsKey, {
       ...fabric,
@@ -153,19 +157,19 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
   });
 }
 
-/** A former manager stays a relay if some nodes may reach no other one. They would never find the new manager otherwise. */
+/** A demoted manager stays a relay if some nodes might have no other path to the new manager. */
 function makeSoleManager(transaction: Transaction, manager: Id): void {
   const former = topologyIn(transaction);
   const withNewRole = ({ membership: _, ...node }: NodeRecord): NodeRecord =>
     node.id === manager
       ? { ...node, role: "manager", membership: { state: "sole" } }
       : { ...node, role: "worker" };
-  const restored = { ...former, nodes: former.nodes.map(withNewRole), answers: (id: Id) => id === manager }; // a backup cannot know who else answers
+  const restored = { ...former, nodes: former.nodes.map(withNewRole), answers: (id: Id) => id === manager }; // other nodes' liveness is unknown
   const put = (node: NodeRecord) =>
     nodeTable.put(transaction, node.id, withRelayBlock(node, nodeTable.list(transaction)));
   for (const node of former.nodes.filter(({ id }) => id !== manager)) {
     const isNeeded = whyRelayIsNeeded(node, restored) !== undefined;
     put({ ...withNewRole(node), ...(isNeeded && { isRelay: true }) });
   }
-  put(withNewRole(nodeOf(transaction, manager))); // last, because it may need the block of a former manager
+  put(withNewRole(nodeOf(transaction, manager))); // last: it may need a demoted manager's relay block
 }

@@ -11,7 +11,7 @@ import { addressPrefix, type UsedPrefixes } from "../../facts/index.ts";
 import type { AddressPool } from "../../ipam/index.ts";
 import type { NodeRecord } from "./records.ts";
 
-/** Returns what a node has said that it uses, with the addresses at which the others reach it. */
+/** Returns the prefixes a node reports as in use, plus its advertised and VTEP addresses. */
 export function usedBy({
   subnets,
   used = { taken: subnets, routed: [] },
@@ -22,9 +22,10 @@ export function usedBy({
 }
 
 /**
- * Returns the result of `allocate`, which chooses a subnet of `pools` beside what the nodes use. Workers must not prevent networks by
- * lying. So if nothing is left and they block more than half of the pools, those that block the most are passed over. `weft doctor`
- * then names the overlap on an honest one. Throws POOLS_EXHAUSTED.
+ * Calls `allocate` to pick a subnet from `pools` that avoids the prefixes in use on nodes. A malicious worker
+ * must not be able to block network creation, so if the pools are exhausted and workers block more than half
+ * of them, the worst offenders are ignored. If such a worker was honest, `weft doctor` reports the overlap.
+ * Throws POOLS_EXHAUSTED.
  */
 export function besideNodes<T>(
   nodes: readonly NodeRecord[],
@@ -56,13 +57,13 @@ function usedByAll(nodes: readonly NodeRecord[]): UsedPrefixes {
   };
 }
 
-/** Returns the share of the pools' subnets that the nodes block. A subnet counts twice if nested prefixes block it. */
+/** Returns the fraction of pool subnets that `nodes` block. Nested prefixes are double-counted. */
 function blockedShare(nodes: readonly NodeRecord[], pools: readonly AddressPool[]): number {
   const { taken, routed } = usedByAll(nodes);
   let [blocked, all] = [0, 0];
   for (const { base, size } of pools) {
     const subnetsIn = (prefix: Prefix) => 2 ** (size - Math.max(lengthOf(prefix), lengthOf(base)));
-    // A broader route blocks nothing, because a subnet may be a part of it.
+    // Broader routes don't block allocation: a subnet is allowed to fall inside one.
     const blocks = [...taken, ...routed.filter((one) => lengthOf(one) >= size)]
       .filter((one) => overlaps(one, base))
       .map((one) => prefixOf(addressPart(one), Math.min(lengthOf(one), size)));
@@ -72,7 +73,7 @@ function blockedShare(nodes: readonly NodeRecord[], pools: readonly AddressPool[
   return blocked / all;
 }
 
-/** Names the node with the largest prefix in the way. */
+/** Builds the POOLS_EXHAUSTED error, naming the node with the largest conflicting prefix. */
 function exhausted(nodes: readonly NodeRecord[], pools: readonly AddressPool[], cause: WeftError): WeftError {
   const [largest] = nodes
     .flatMap((node) => {

@@ -15,7 +15,7 @@ import type { NodeFacts } from "../protocol.ts";
 import type { FabricRecord } from "./cluster-records.ts";
 import type { NodeRecord } from "./records.ts";
 
-/** Addresses by which no other machine reaches a node: RFC 6890, RFC 4291 §2.4. */
+/** Ranges that are not reachable from other hosts (RFC 6890, RFC 4291 §2.4). */
 const unreachable = [
   "0.0.0.0/8",
   "127.0.0.0/8",
@@ -26,9 +26,9 @@ const unreachable = [
   "ff00::/8",
 ].map(parsePrefix);
 
-/** The cluster into which a node's facts have to fit. */
+/** The cluster state that node info is validated against. */
 export interface FactsContext {
-  /** The node's number, and what its record has said so far. */
+  /** The node's number and its currently recorded WireGuard settings. */
   readonly node: Pick<NodeRecord, "number" | "wireguard">;
   readonly others: readonly NodeRecord[];
   readonly fabric: Pick<FabricRecord, "wireguardSubnet" | "dataPort" | "gossipPort"> | undefined;
@@ -36,7 +36,7 @@ export interface FactsContext {
 
 type Place = Pick<NodeRecord, "address" | "vtep" | "wireguard">;
 
-/** Returns a node's facts as its record has them. Throws INVALID_REQUEST or CLUSTER_FULL if the other nodes could not work with them. */
+/** Validates node info and converts it to record fields. Throws INVALID_REQUEST or CLUSTER_FULL. */
 export function checkedFacts(
   facts: NodeFacts,
   context: FactsContext,
@@ -58,17 +58,17 @@ export function checkedFacts(
   };
 }
 
-/** Returns the error for a node that has said something with which the cluster cannot work. */
+/** Returns the error for node info that is incompatible with the cluster. */
 export function invalidFacts(why: string): WeftError {
   return new WeftError("INVALID_REQUEST", `this node cannot be in the cluster: ${why}`);
 }
 
-/** Whether one machine can reach another one by this address. */
+/** Whether the address can be used to reach another host. */
 export function isRoutable(address: IpAddress): boolean {
   return !unreachable.some((prefix) => contains(prefix, address));
 }
 
-/** Reads the subnet for the nodes of a cluster with WireGuard. Throws INVALID_PREFIX and INVALID_OPTION. */
+/** Parses the subnet for WireGuard tunnel addresses. Throws INVALID_PREFIX or INVALID_OPTION. */
 export function parseWireguardSubnet(text: string): Prefix {
   const subnet = parsePrefix(text);
   if (familyOf(subnet) === 4 && lengthOf(subnet) === 16 && !unreachable.some((one) => overlaps(one, subnet)))
@@ -79,7 +79,7 @@ export function parseWireguardSubnet(text: string): Prefix {
   );
 }
 
-/** Throws INVALID_REQUEST unless WireGuard and its probes have UDP ports of their own. */
+/** Throws INVALID_REQUEST if the WireGuard or probe port conflicts with another cluster port. */
 function refuseSharedPorts(
   wireguardPort: number | undefined,
   { dataPort, gossipPort }: Pick<FabricRecord, "dataPort" | "gossipPort">,
@@ -103,7 +103,8 @@ function routable(text: string): IpAddress {
 
 function plainPlace({ Address, DataAddress }: NodeFacts, [other]: readonly NodeRecord[]): Place {
   const place = { address: routable(Address), vtep: routable(DataAddress) };
-  // A VXLAN link has remote hosts of one family (drivers/net/vxlan/vxlan_core.c, vxlan_fdb_add), and so has gossip.
+  // All remotes of a VXLAN link must share an address family (drivers/net/vxlan/vxlan_core.c, vxlan_fdb_add).
+  // The same goes for gossip peers.
   for (const kind of ["address", "vtep"] as const)
     if (other !== undefined && familyOf(place[kind]) !== familyOf(other[kind]))
       throw invalidFacts(
@@ -125,10 +126,10 @@ function wireguardPlace(
       `the cluster has ${mostWireguardNodes} nodes, which is the limit with WireGuard`,
     );
   const { Key: key, Port: port, Addresses } = Wireguard;
-  // The key is the node inside the tunnel. With another node's key, a node would cut that one off.
+  // WireGuard identifies peers by key, so claiming another node's key would disconnect that node.
   if (key !== (node.wireguard?.key ?? key) || others.some(({ wireguard }) => wireguard?.key === key))
     throw invalidFacts("its key of WireGuard is not its own: run weft cluster leave --force, and join again");
-  // Once the node has its link, the subnet is among its own.
+  // Overlap only matters on join: once its WireGuard link exists, the node reports this subnet too.
   const parts = (Used?.routed ?? []).map(parsePrefix).filter((one) => lengthOf(one) >= lengthOf(subnet)); // a VPN may claim far more than it uses
   const used = [...[...Subnets, ...(Used?.taken ?? [])].map(parsePrefix), ...parts];
   const hidden = node.wireguard === undefined && used.find((one) => overlaps(one, subnet));

@@ -1,5 +1,6 @@
-// A copy of a node's disk has the node's identity. So each daemon sends a random id with its requests, and the managers record whose
-// heartbeats they take. This guards against accidents. A thief can leave the id out; node-keys.ts deals with thieves.
+// Clone detection. A copy of a node's disk carries the node's identity, so each daemon sends a random
+// instance ID with its requests and managers record which instance is sending heartbeats. This only guards
+// against accidents: an attacker can omit the ID. See node-keys.ts for stolen keys.
 
 import { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
@@ -10,23 +11,23 @@ import { loopback, sourceOfKey } from "./node-keys.ts";
 import { goodbyeTable } from "./node-status.ts";
 import { nodeOf } from "./nodes.ts";
 
-/** A daemon that speaks for a node. */
+/** A running daemon that uses a node's identity. */
 const Speaker = recordOf({
-  /** New for each start of the daemon. Empty if the daemon has sent none. */
+  /** Regenerated on every daemon start. Empty if the daemon sent none. */
   id: z.string(),
-  /** The address from which it speaks. */
+  /** The source address of the daemon's requests. */
   source: z.string(),
 });
 export type Speaker = z.infer<typeof Speaker>;
 
-/** `replaced` is the id of the daemon that has spoken before this one. `copy` is the id of a daemon that has turned out to be a clone's. */
+/** `replaced` is the ID of the previous daemon instance, and `copy` the ID of a detected clone. */
 const SpeakerRecord = recordOf({
   ...Speaker.unwrap().shape,
   replaced: z.string().optional(),
   copy: z.string().optional(),
 });
 
-/** The daemon that has sent each node's last heartbeat. */
+/** The daemon instance that sent each node's last heartbeat. */
 export const speakerTable = new ClusterTable({
   name: "speakers",
   schema: SpeakerRecord,
@@ -34,16 +35,17 @@ export const speakerTable = new ClusterTable({
   endsWithNode: true,
 });
 
-/** Whether a heartbeat of this daemon changes the records. */
+/** Whether the daemon's ID or source address differs from the recorded one. */
 export function isNewSpeaker(reader: StoreReader, node: Id, speaker: Speaker): boolean {
   const known = speakerTable.get(reader, node);
   return speaker.id !== "" && (speaker.id !== known?.id || speaker.source !== known.source);
 }
 
 /**
- * Records the daemon of a heartbeat. Behind one NAT, a clone looks like a daemon that has restarted. But after a restart, the former
- * daemon answers nothing. A heartbeat alone proves no life, because the kernel goes on sending what a cut has held back. Throws NODE_REMOVED,
- * and DAEMON_REPLACED until the former daemon has answered that error by `stillRuns`.
+ * Records which daemon sent a heartbeat. Behind a shared NAT, a clone looks like a restarted daemon, except
+ * that the previous daemon still responds. A heartbeat alone does not prove that it is alive, because the
+ * kernel retransmits data queued during a partition. The previous daemon therefore gets DAEMON_REPLACED until
+ * it replies with `stillRuns`. Also throws NODE_REMOVED.
  */
 export function recordSpeaker(
   transaction: Transaction,
@@ -64,8 +66,9 @@ export function recordSpeaker(
 }
 
 /**
- * Throws NODE_CLONED if another daemon speaks for the node, at another address or since before this one. Call it only for a node that is heard. The machine that
- * has got the node's key always counts, because a clone may have taken its place while it was off.
+ * Throws NODE_CLONED if another daemon uses the node's identity from a different address, or used it first.
+ * Only call this for a node with recent heartbeats. The address the key was issued to is always allowed,
+ * because a clone may have taken over while the original host was off.
  */
 export function refuseClone(reader: StoreReader, peer: Peer, { id, source }: Speaker): void {
   const known = speakerTable.get(reader, peer.id);
@@ -76,7 +79,7 @@ export function refuseClone(reader: StoreReader, peer: Peer, { id, source }: Spe
   if (isElsewhere || id === known.copy) throw cloned(hostname, original);
 }
 
-/** Returns the error for a host that has the identity of the node that runs at `address`. */
+/** Returns the error for a clone of the node running at `address`. */
 export function cloned(hostname: string, address: string): WeftError {
   return new WeftError(
     "NODE_CLONED",

@@ -6,55 +6,53 @@ import { CertificateAuthority } from "../identity/certificates.ts";
 import { keyringOf } from "./keyring.ts";
 import { LivenessTimes } from "./node-status.ts";
 
-/** What only the managers know about the cluster. */
+/** Cluster state that is private to managers. */
 const ClusterRecord = recordOf({
   id: IdText,
-  /** Time of creation, in ms since 1970. */
+  /** Creation time, in Unix ms. */
   created: z.number(),
-  /** Signs the nodes' certificates. */
+  /** The CAs that sign node certificates. */
   cas: keyringOf(CertificateAuthority),
   tokens: recordOf({ manager: z.string(), worker: z.string() }),
-  /** The blocks for the subnets of new overlay networks. Empty for the default. */
+  /** Address pools for new overlay subnets. Empty to use the defaults. */
   pools: arrayOf(recordOf({ base: z.string(), size: z.number() })),
-  /** How long the nodes' certificates are valid, in ms. */
+  /** Lifetime of node certificates, in ms. */
   certificateExpiry: z.number(),
-  /** Whether a removed node, or the thief of a former certificate, may know the cluster's keys. */
+  /** Whether a removed node, or anyone with a stolen old certificate, may know the cluster keys. */
   areKeysKnown: z.boolean(),
-  /** Whether that was the reason for the last replacement of the keys. */
+  /** Whether the last key rotation was triggered by a possible key exposure. */
   replacesKnownKeys: z.boolean().optional(),
 });
 export type ClusterRecord = z.infer<typeof ClusterRecord>;
 
-/** What all nodes need to know about the cluster. */
+/** Cluster settings that are replicated to every node. */
 const FabricRecord = recordOf({
-  /** The UDP port of VXLAN. */
+  /** The VXLAN UDP port. */
   dataPort: z.number(),
-  /** The TCP and UDP port of the gossip between nodes. */
+  /** The gossip port (TCP and UDP). */
   gossipPort: z.number(),
-  /** Set if the nodes talk by WireGuard. Their addresses are in this subnet then. */
+  /** The subnet for node tunnel addresses. Set only if the cluster uses WireGuard. */
   wireguardSubnet: PrefixText.optional(),
-  /** Secrets of 32 bytes in base64, from which the nodes derive the keys of everything that they send to each other. */
+  /** 32-byte secrets (base64) from which nodes derive the keys for node-to-node traffic. */
   keyring: keyringOf(z.string()),
-  /** The certificates of the CAs (PEM). The first one signs. */
+  /** CA certificates (PEM), with the signing CA first. */
   cas: keyringOf(z.string()),
   times: LivenessTimes,
-  /** When the records were last restored from a backup, in ms since 1970. */
+  /** When the cluster was last restored from a backup, in Unix ms. */
   restored: z.number().optional(),
 });
 export type FabricRecord = z.infer<typeof FabricRecord>;
 
 /** The key of the only record in {@link clusterTable} and in {@link fabricTable}. */
 export const settingsKey = "settings";
-/** Has the {@link ClusterRecord}. */
 export const clusterTable = new ClusterTable({
   name: "cluster",
   schema: ClusterRecord,
   audience: "managers",
 });
-/** Has the {@link FabricRecord}. */
 export const fabricTable = new ClusterTable({ name: "fabric", schema: FabricRecord, audience: "all nodes" });
 
-/** Has the manager that leads. etcd's election decides; the record only tells the other managers. */
+/** Announces the current leader to the other managers. The etcd election is authoritative. */
 export const leaderTable = new ClusterTable({
   name: "leader",
   schema: recordOf({ node: IdText }),
@@ -62,17 +60,17 @@ export const leaderTable = new ClusterTable({
   isFleeting: true,
 });
 
-/** Returns the manager that has last said that it leads. */
+/** Returns the manager that most recently announced itself as leader. */
 export function leaderOf(reader: StoreReader): Id | undefined {
   return leaderTable.get(reader, settingsKey)?.node;
 }
 
-/** Returns what only the managers know about the cluster. Throws INTERNAL if the store has no cluster. */
+/** Reads the manager-only cluster record. Throws INTERNAL if the store has no cluster. */
 export function clusterIn(reader: StoreReader): ClusterRecord {
   return clusterTable.get(reader, settingsKey) ?? noCluster();
 }
 
-/** Returns what all nodes know about the cluster, from a manager's store. Throws INTERNAL if the store has no cluster. */
+/** Reads the settings shared with all nodes. Throws INTERNAL if the store has no cluster. */
 export function fabricIn(reader: StoreReader): FabricRecord {
   return fabricTable.get(reader, settingsKey) ?? noCluster();
 }

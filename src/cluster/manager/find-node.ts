@@ -2,8 +2,9 @@ import { shortId, WeftError } from "../../core/index.ts";
 import type { NodeRecord } from "./records.ts";
 
 /**
- * Finds a node by its id, the beginning of its id, or its host name. A host chooses its name itself, and may choose the id of another
- * node. So an id as listings print it always wins, and a shorter one is never passed over. Throws NODE_NOT_FOUND and AMBIGUOUS_ID.
+ * Finds a node by ID, ID prefix or hostname. A host picks its own name and could pick another node's ID, so a
+ * short ID as shown in listings always wins, and a hostname never overrides a shorter prefix match. Throws
+ * NODE_NOT_FOUND or AMBIGUOUS_ID.
  */
 export function findNode<Node extends Pick<NodeRecord, "id" | "hostname">>(
   nodes: readonly Node[],

@@ -5,9 +5,9 @@ import { fixedTable, refuseUnleased, takenTable } from "./addresses.ts";
 import type { ClusterNetwork } from "./records.ts";
 
 /**
- * Fixes addresses of a network for `owner`. A node gets such an address only if it asks for it, and if a feature allows it. An
- * address has to be free, or to have been fixed for a former owner. Throws ADDRESS_OUT_OF_RANGE and ADDRESS_IN_USE; see
- * withFreeAddresses() for NO_AVAILABLE_ADDRESSES.
+ * Reserves fixed addresses for `owner`. A node gets one only if it requests it and a feature allows it. Each
+ * address must be free or have been released by a previous owner. Throws ADDRESS_OUT_OF_RANGE or
+ * ADDRESS_IN_USE; see withFreeAddresses() for NO_AVAILABLE_ADDRESSES.
  */
 export function fixAddresses(
   transaction: Transaction,
@@ -30,7 +30,7 @@ export function fixAddresses(
   }
 }
 
-/** Ends the fixed addresses that `owner` has in a network, except those in `kept`. */
+/** Releases `owner`'s fixed addresses in a network, except those in `kept`. */
 export function unfixAddresses(
   transaction: Transaction,
   network: Id,

@@ -24,23 +24,26 @@ export interface AddressOrder {
   readonly network: string;
   readonly request: AddressesRequest;
   readonly features: readonly ClusterFeature[];
-  /** Asked before the other nodes have to give back their spare addresses. */
+  /** Whether this request may recall spare addresses from other nodes. */
   readonly mayRecall: () => boolean;
-  /** Gets the number of addresses that change their holder, before the commit. It throws to refuse the request. */
+  /** Called before commit with the number of addresses allocated or freed. Throw to reject. */
   readonly beforeCommit: (changed: number) => void;
-  /** Runs one attempt when it is the node's turn. A node that waits for other nodes has to give its own addresses back meanwhile. */
+  /**
+   * Serializes the node's attempts. It wraps a single attempt, because a node waiting for a recall must still
+   * be able to release its own addresses.
+   */
   readonly inTurn: (attempt: () => Promise<Addresses>) => Promise<Addresses>;
 }
 
-/** How often a manager looks for addresses that nodes give back, and how long it waits in between, in ms. */
+/** Retry count and interval while waiting for nodes to release recalled addresses. */
 const recallAttempts = 5;
 const recallIntervalMs = 200;
-/** The most orders at IPAM plugins for one transaction. One transaction can need many addresses. */
+/** Maximum IPAM plugin requests per transaction. One transaction can need many addresses. */
 const mostOrders = 256;
-/** A worker may have so many addresses even if they are more than half of a subnet. */
+/** Minimum address quota for a worker, even if that exceeds half the subnet. */
 const smallShare = 16;
 
-/** Gives a node addresses of a network; see assignAddresses(). Throws NETWORK_NOT_FOUND and NODE_REMOVED too. */
+/** Allocates a node's addresses; see assignAddresses(). Also throws NETWORK_NOT_FOUND or NODE_REMOVED. */
 export async function giveAddresses(manager: ManagerParts, order: AddressOrder): Promise<Addresses> {
   const { store } = manager;
   const { request, inTurn } = order;
@@ -48,12 +51,13 @@ export async function giveAddresses(manager: ManagerParts, order: AddressOrder):
     inTurn(() => store.transact((transaction) => give(transaction, { ...order, request: asked })));
   const mayRecall = () => request.Recall && order.mayRecall();
   if (request.Count > 0 || request.Chosen.length > 0) {
-    // The node cannot report while this request waits, so the request has to count as its report for this subnet.
+    // The node cannot send its address report while this request is blocked, so treat the request as its
+    // report for this subnet.
     if (manager.addressReports.isWaiting) await attempt({ ...request, Count: 0, Chosen: [] });
     return withFreeAddresses(manager, () => attempt(request), { node: order.node, mayRecall });
   }
   const answer = await attempt(request);
-  // The other holder of an address may keep it only as a spare one.
+  // A conflicting address may just be another node's spare, which a recall would free.
   const given = new Set(answer.Addresses);
   if (request.Kept.some((address) => !given.has(address)) && mayRecall())
     await store.transact((transaction) => recallAddresses(transaction, order.network));
@@ -61,9 +65,9 @@ export async function giveAddresses(manager: ManagerParts, order: AddressOrder):
 }
 
 /**
- * Runs a transaction that takes free addresses, for a node or for a feature. It begins when the nodes have reported theirs. If it lacks
- * addresses, the network's IPAM plugin has to give more, or the nodes have to give back their spare ones, and it runs again. Throws the
- * errors of the transaction and of the plugin.
+ * Runs a transaction that allocates addresses, once all nodes have reported theirs. If addresses run out,
+ * requests more from the IPAM plugin or recalls spares from nodes, then retries. Propagates transaction and
+ * plugin errors.
  */
 export async function withFreeAddresses<T>(
   manager: ManagerParts,
@@ -80,7 +84,7 @@ export async function withFreeAddresses<T>(
       const isFull = isWeftError(error, "NO_AVAILABLE_ADDRESSES");
       if (!isFull && !isWeftError(error, "ADDRESS_IN_USE")) throw error;
       const network = networkTable.get(store, String(error.details.network));
-      if (network === undefined) throw error; // the same transaction wanted to create the network
+      if (network === undefined) throw error; // the failed transaction was creating the network
       const refusal =
         isFull && orders++ < mostOrders ? await askPlugin(manager, node, network, error) : error;
       if (refusal === undefined) continue;
@@ -94,7 +98,7 @@ export async function withFreeAddresses<T>(
   }
 }
 
-/** Orders the addresses that `error` lacks. Returns why there are no more, or undefined if the network's plugin has given some. */
+/** Asks the IPAM plugin for the missing addresses. Returns undefined on success, or the error. */
 async function askPlugin(
   manager: ManagerParts,
   node: Id | undefined,
@@ -109,7 +113,8 @@ async function askPlugin(
     );
     return undefined;
   } catch (cause) {
-    // The protocol has no code for a full pool. Spare addresses do not help with a chosen one.
+    // The plugin protocol has no error code for an exhausted pool. Recalling spares cannot help if a specific
+    // address was requested.
     if (!isWeftError(cause, "INVALID_DRIVER_RESPONSE") || lack.chosen.length > 0) throw cause;
     return new WeftError(
       error.code,
@@ -144,7 +149,7 @@ function give(
   return { Addresses: [...addresses], Revision: revision };
 }
 
-/** A worker may have half of a subnet, and what the features need there. The rest is for the other nodes. */
+/** Limits a worker to half a subnet plus what features need, leaving the rest for other nodes. */
 function quotaOf(
   reader: StoreReader,
   features: readonly ClusterFeature[],
@@ -162,7 +167,7 @@ function quotaOf(
   return Math.min(mostAddresses, share + needed);
 }
 
-/** Names the node with the most addresses, and the nodes that cannot give their spare ones back. */
+/** Extends an error with the node holding the most addresses and any that cannot release spares. */
 function withHolders(reader: StoreReader, { id }: ClusterNetwork, cause: WeftError): WeftError {
   const counts = holdersOf(reader, id);
   const [largest] = nodeTable

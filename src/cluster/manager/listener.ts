@@ -2,14 +2,14 @@ import type { Server } from "node:net";
 import { type IpAddress, isIpv4, leastMtu, WeftError } from "../../core/index.ts";
 import { isKernelError, socketAddress, sys } from "../../kernel/index.ts";
 
-/** The most new connections that wait. It is Node's own number, which server.listen() sets again. In a longer queue, nodes would give up. */
+/** Node's default, which server.listen() reapplies. Clients would time out in a longer queue. */
 const backlog = 511;
 const ipv6HeaderBytes = 40;
 const tcpHeaderBytes = 20;
 
 /**
- * Makes a manager's TLS server listen on a TCP port, 0 for any free one. Closes connections whose other end has received
- * nothing for `silenceMs`. Throws PORT_IN_USE, and KernelError if the host does not have the address.
+ * Starts a manager's TLS server on a TCP port (0 for any). Connections close when data goes unacknowledged
+ * for `silenceMs`. Throws PORT_IN_USE, or KernelError if the address is not local.
  */
 export function listenForNodes(server: Server, host: IpAddress, port: number, silenceMs: number): void {
   try {
@@ -22,14 +22,15 @@ export function listenForNodes(server: Server, host: IpAddress, port: number, si
 }
 
 /**
- * Opens a TCP socket that listens for other nodes. Its connections close when the other end has received nothing for
- * `silenceMs`. Their packets are small enough for every path, because nobody has checked the path yet. Throws KernelError.
+ * Opens a listening TCP socket for other nodes. Connections close when data goes unacknowledged for
+ * `silenceMs`. The MSS is clamped to fit any path, since the path MTU is not yet known. Throws KernelError.
  */
 export function listeningSocket(host: IpAddress, port: number, silenceMs: number): number {
   const fd = sys.socket(isIpv4(host) ? sys.AF_INET : sys.AF_INET6, sys.SOCK_STREAM | sys.SOCK_NONBLOCK, 0);
   try {
     sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_REUSEADDR, 1);
-    // Connections inherit both options. Without the first one, the kernel would keep those to a vanished machine for 15 minutes.
+    // Accepted sockets inherit both options. Without TCP_USER_TIMEOUT, connections to a dead host would
+    // linger for 15 minutes.
     sys.setsockopt(fd, sys.IPPROTO_TCP, sys.TCP_USER_TIMEOUT, silenceMs);
     sys.setsockopt(fd, sys.IPPROTO_TCP, sys.TCP_MAXSEG, leastMtu.ipv6 - ipv6HeaderBytes - tcpHeaderBytes);
     sys.bind(fd, socketAddress(host, port), `${host}, port ${port}`);

@@ -53,28 +53,28 @@ import { tablesWith } from "./tables.ts";
 
 const hour = 3_600_000;
 
-/** The settings of a new cluster. */
+/** Options for creating a cluster. */
 export interface ClusterOptions {
-  /** The lifetime of the nodes' certificates in ms. */
+  /** Lifetime of node certificates, in ms. */
   readonly certificateExpiry?: number | undefined;
   readonly pools: readonly AddressPoolConfig[];
   readonly dataPort: number;
   readonly gossipPort: number;
-  /** Set for a cluster whose nodes talk by WireGuard; see parseWireguardSubnet(). */
+  /** Set to connect nodes over WireGuard; see parseWireguardSubnet(). */
   readonly wireguardSubnet?: Prefix | undefined;
 }
 
-/** What can be changed about a cluster. */
+/** The cluster settings that can be updated. */
 export type ClusterSettings = Pick<ClusterRecord, "pools" | "certificateExpiry"> & LivenessTimes;
 
-/** What users see of a cluster. */
+/** User-visible cluster details. */
 export type ClusterInfo = Pick<ClusterRecord, "id" | "created"> &
   ClusterSettings &
   Pick<FabricRecord, "dataPort" | "wireguardSubnet" | "restored">;
 
 /**
- * A manager of the cluster. It keeps the records of nodes and networks, and gives nodes their addresses. Everything is in its
- * store, so that a manager can die at any time.
+ * A cluster manager. Maintains node and network records and allocates addresses to nodes. All durable state
+ * is in the store, so a manager can safely crash at any time.
  */
 export class Manager implements ManagerParts {
   readonly store: Store;
@@ -88,9 +88,12 @@ export class Manager implements ManagerParts {
   readonly addressReports: AddressReports;
   readonly pluginOrders = new KeyedLock();
   readonly streams: RecordStreams;
-  /** The address from which each node has last asked this manager. Behind a NAT or on a host with several addresses, it is not the recorded one. */
+  /**
+   * The source address of each node's last request. It can differ from the advertised address behind NAT or
+   * on a multihomed host.
+   */
   readonly sources = new Map<Id, string>();
-  /** Where the answers to this manager's open questions go, by the questions' ids. */
+  /** Collects responses to this manager's pending RPCs, keyed by request ID. */
   readonly inboxes = new Map<Id, Pick<Inbox<unknown>, "take">>();
   readonly dialBacks: DialBacks;
 
@@ -139,12 +142,11 @@ export class Manager implements ManagerParts {
     });
   }
 
-  /** Resolves when this manager has all changes that any manager has confirmed. Throws NO_QUORUM. */
+  /** Resolves once this manager has seen every committed write. Throws NO_QUORUM. */
   catchUp(): Promise<void> {
     return this.store.transact(() => {});
   }
 
-  /** Returns the cluster's settings. */
   info(): ClusterInfo {
     const { id, created, pools, certificateExpiry } = clusterIn(this.store);
     const { dataPort, wireguardSubnet, restored, times } = fabricIn(this.store);
@@ -161,8 +163,8 @@ export class Manager implements ManagerParts {
   }
 
   /**
-   * Changes the settings that are given. Existing networks keep their subnets, and nodes keep their certificates until
-   * they renew them. Throws INVALID_POOL, and INVALID_REQUEST for a certificate expiry of less than an hour.
+   * Updates the given settings. Existing networks keep their subnets, and nodes keep their certificates until
+   * renewal. Throws INVALID_POOL, or INVALID_REQUEST if the certificate expiry is under an hour.
    */
   async update({ heartbeatTimeout, restartGrace, ...settings }: Partial<ClusterSettings>): Promise<void> {
     const times = compact({ heartbeatTimeout, restartGrace });
@@ -176,8 +178,9 @@ export class Manager implements ManagerParts {
   }
 
   /**
-   * Records what a node says about itself, such as a new address; see updateFacts() for `source` and for what it throws. `key` is the
-   * key that the node has proved. Throws CERTIFICATE_REPLACED for a former key, because a thief must not have the last word.
+   * Records updated node info, such as a new address; see `updateFacts` for `source` and errors. `key` is the
+   * key the node authenticated with. A superseded key gets CERTIFICATE_REPLACED, so a stolen one cannot
+   * overwrite the record.
    */
   updateFacts(id: Id, facts: NodeFacts, source = "", key?: string): Promise<void> {
     return this.store.transact((transaction) => {
@@ -186,7 +189,7 @@ export class Manager implements ManagerParts {
     });
   }
 
-  /** Records what a node's heartbeat says. `key` is the key that the node has proved. Throws NODE_REMOVED. */
+  /** Records a heartbeat. `key` is the key the node authenticated with. Throws NODE_REMOVED. */
   async heartbeat(id: Id, heartbeat: Heartbeat, key?: string): Promise<void> {
     if (
       !isNews(this.store, id, believedHeartbeat(this.store, id, heartbeat, key)) &&
@@ -198,10 +201,10 @@ export class Manager implements ManagerParts {
       recordHeartbeat(transaction, id, believedHeartbeat(transaction, id, heartbeat, key));
       releaseRetired(transaction, id, heartbeat.Released);
     });
-    await this.rotation.turnCa(); // perhaps this node was the last one to follow
+    await this.rotation.turnCa(); // rotation may be waiting only for this node
   }
 
-  /** Records that a node's daemon ends in order. Throws NODE_REMOVED. */
+  /** Records that a node's daemon is shutting down gracefully. Throws NODE_REMOVED. */
   goodbye(id: Id, goodbye: Goodbye): Promise<void> {
     return this.store.transact((transaction) => {
       nodeOf(transaction, id);
@@ -209,24 +212,23 @@ export class Manager implements ManagerParts {
     });
   }
 
-  /** Returns how a node is. */
   statusOf(id: Id): NodeStatus {
     return statusOf(this.store, id);
   }
 
-  /** Records what a user sets about a node; see updateNode() for what it throws. */
+  /** Applies a user's changes to a node; see updateNode() for errors. */
   updateNode(id: Id, change: NodeChange): Promise<void> {
     return this.store.transact((transaction) => updateNode(transaction, id, change));
   }
 
-  /** Returns all nodes. */
   nodes(): readonly NodeRecord[] {
     return nodeTable.list(this.store);
   }
 
   /**
-   * Removes a node from the cluster. Its certificate is refused from now on, its addresses become free, and the keys that
-   * it knows are replaced. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers, or without `force` for a needed relay.
+   * Removes a node, revokes its certificate, frees its addresses and schedules a key rotation. Throws
+   * NODE_REMOVED, or NODE_IN_USE if the node is one of several managers or (without `force`) a required
+   * relay.
    */
   removeNode(id: Id, { force = false } = {}): Promise<void> {
     return this.store.transact((transaction) => {
@@ -235,31 +237,30 @@ export class Manager implements ManagerParts {
     });
   }
 
-  /** Returns all networks of the cluster. */
   networks(): readonly ClusterNetwork[] {
     return networkTable.list(this.store);
   }
 
-  /** Creates a network; see addNetwork() and {@link untilAllocated} for what it throws. */
+  /** Creates a network; see addNetwork() and {@link untilAllocated} for errors. */
   async createNetwork(request: ClusterNetworkRequest): Promise<ClusterNetwork> {
-    await this.addressReports.untilComplete(); // a node may use a subnet that the records lack
+    await this.addressReports.untilComplete(); // a node may be using an unrecorded subnet
     const network = await this.store.transact((transaction) => addNetwork(transaction, this, request));
     return request.ipam !== undefined || request.asksDriver ? untilAllocated(this, network.id) : network;
   }
 
-  /** Removes a network when all nodes have given its addresses back. With `force`, silent nodes do not count. */
+  /** Removes a network once all nodes release its addresses. `force` ignores unreachable nodes. */
   removeNetwork(id: Id, { force = false } = {}): Promise<void> {
     return removeNetwork(this, this.features, id, force);
   }
 
-  /** Lets a node get the records of a network. Throws NODE_REMOVED and NETWORK_NOT_FOUND. */
+  /** Subscribes a node to a network's records. Throws NODE_REMOVED or NETWORK_NOT_FOUND. */
   subscribe(node: Id, network: string): Promise<void> {
     return this.store.transact((transaction) =>
       subscribe(transaction, nodeOf(transaction, node).id, networkIn(transaction, network).id),
     );
   }
 
-  /** Gives a node addresses of a network; see {@link giveAddresses}. */
+  /** Allocates addresses in a network to a node; see {@link giveAddresses}. */
   assignAddresses(
     node: Id,
     network: string,

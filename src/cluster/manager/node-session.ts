@@ -27,30 +27,29 @@ import { nodeTable } from "./records.ts";
 import { RefusalLog, type WarningLog } from "./refusal-log.ts";
 import { Turns } from "./turns.ts";
 
-/** The connection on which a request came. */
+/** The connection a request arrived on. */
 export interface NodeConnection {
-  /** The address of the other end. */
+  /** The client's address. */
   readonly source: string;
-  /** Returns the node that the connection's certificate proves; see peerOf(). */
+  /** Authenticates the node by its client certificate; see peerOf(). */
   readonly peer: (ca: string) => Peer;
-  /** Called when a request of a node was admitted. `holder` names whose quota it uses. */
+  /** Called once a node's request is admitted. `holder` identifies the quota to charge. */
   readonly onAdmitted?: (holder: string) => void;
 }
 
-/** What all sessions of a manager's server share. */
+/** State shared by all sessions of a manager's server. */
 export interface SessionParts {
   readonly manager: Manager;
   readonly clock: Clock;
   readonly refusals: RefusalLog;
-  /** Returns a signal that fires when the manager has no quorum. */
+  /** Returns a signal that aborts when the manager loses quorum. */
   readonly quorum: () => AbortSignal;
   readonly quotas: Readonly<Record<"work" | "heartbeats" | "broadcasts", Quota>>;
   readonly turns: Turns;
-  /** What ends each open stream of records, by the holder of its quota. The oldest stream comes first. */
+  /** Abort controllers for open record streams, by quota holder, oldest first. */
   readonly streams: Map<string, Set<AbortController>>;
 }
 
-/** Returns the {@link SessionParts} of a new server. */
 export function sessionParts(
   manager: Manager,
   clock: Clock,
@@ -58,11 +57,11 @@ export function sessionParts(
   quorum: () => AbortSignal,
 ): SessionParts {
   const quotas = {
-    /** A token stands for about a millisecond of the manager's time. */
+    /** One token represents about 1 ms of manager time. */
     work: new Quota(clock, { perSecond: 200, burst: 2000 }),
-    /** Heartbeats never wait behind a node's other requests. */
+    /** Separate so that heartbeats never queue behind a node's other requests. */
     heartbeats: new Quota(clock, { perSecond: 5, burst: 50 }),
-    /** Requests that make every other node work, or that store much. */
+    /** Requests that fan out to every node or store a lot of data. */
     broadcasts: new Quota(clock, { perSecond: 0.2, burst: 30 }),
   };
   return {
@@ -76,28 +75,28 @@ export function sessionParts(
   };
 }
 
-/** The tokens of a request that signs a certificate or reads all records, and the bytes of a body that cost one token. */
+/** Token cost of signing a certificate or reading all records, and body bytes per token. */
 export const heavyTokens = 20;
 const bytesPerToken = 4096;
-/** How many addresses cost one token in a list, and how many if they change their holder. */
+/** Addresses per token, when merely listed and when allocated or freed. */
 const addressesPerToken = 64;
 const changesPerToken = 4;
-/** Every node checks the entries of a goodbye. So many bytes of them count as one more broadcast. */
+/** Every node validates a shutdown notice, so each block of this size costs an extra broadcast. */
 const bytesPerBroadcast = 32_768;
-/** The most streams of records of a node. Each one gets every change. A node needs one, and may have lost others without a word. */
+/** Record streams per node. A node needs only one, but earlier ones may be half-open. */
 const mostStreams = 3;
-/** How long a request may wait for its tokens, in ms. */
+/** How long a request may wait for rate limit tokens. */
 const waitForTokensMs = 5000;
 
 /**
- * One request to a manager. One of the `admit` methods has to pass first: it finds out who asks, before anything else is read. The
- * operations throw INTERNAL otherwise.
+ * Handles one request to a manager. One of the `admit` methods must authenticate the caller before the body
+ * is read; otherwise the operations throw INTERNAL.
  */
 export class NodeSession {
   readonly #parts: SessionParts;
   readonly #connection: NodeConnection;
   #admitted: { readonly anyKey: boolean } | undefined;
-  /** A join token, or the id of a node's daemon. */
+  /** A join token or a daemon instance ID. */
   #token = "";
 
   constructor(parts: SessionParts, connection: NodeConnection) {
@@ -109,13 +108,13 @@ export class NodeSession {
     return this.#parts.manager;
   }
 
-  /** Admits a machine with a join token. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED and QUOTA_EXCEEDED. */
+  /** Admits a joining host. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED or QUOTA_EXCEEDED. */
   admitJoiner({ token, bodyBytes }: RequestHead): Promise<void> {
     return this.#logged(async () => {
       this.manager.authority.roleOfToken(token);
       const tokens = heavyTokens + bodyBytes / bytesPerToken;
       const { work, broadcasts } = this.#parts.quotas;
-      // Every node works for a join, and again when the new node leaves. Each new node also has quotas of its own.
+      // Each join and later leave creates work on every node, and a new node gets fresh quotas.
       if (work.reserve(this.#joiner, tokens, 0) === undefined || !broadcasts.take(this.#joiner))
         throw new WeftError("QUOTA_EXCEEDED", "this machine tries to join too often: it has to wait");
       this.#token = token;
@@ -123,8 +122,8 @@ export class NodeSession {
   }
 
   /**
-   * Admits a node, and lets it wait if it asks for too much. With `anyKey`, the node may have a former key, for a renewal. Throws
-   * CERTIFICATE_REJECTED, CERTIFICATE_REPLACED, NODE_REMOVED, NODE_CLONED and QUOTA_EXCEEDED.
+   * Authenticates a node and throttles it if it is over quota. `anyKey` accepts a superseded key, for
+   * renewals. Throws CERTIFICATE_REJECTED, CERTIFICATE_REPLACED, NODE_REMOVED, NODE_CLONED or QUOTA_EXCEEDED.
    */
   admitNode({ token, bodyBytes }: RequestHead, { tokens = 1, anyKey = false } = {}): Promise<void> {
     this.#token = token;
@@ -142,7 +141,7 @@ export class NodeSession {
     });
   }
 
-  /** Admits a node's heartbeat. Throws as {@link admitNode} does. */
+  /** Like {@link admitNode}, but charges the heartbeat quota. */
   admitHeartbeat({ token }: RequestHead): Promise<void> {
     this.#token = token;
     return this.#logged(async () => {
@@ -153,12 +152,15 @@ export class NodeSession {
     });
   }
 
-  /** Admits a node that is a manager now, whatever its certificate says. Throws NOT_A_MANAGER, and as {@link admitNode} does. */
+  /**
+   * Like {@link admitNode}, but throws NOT_A_MANAGER unless the node is currently a manager, regardless of
+   * the role in its certificate.
+   */
   async admitManager(head: RequestHead): Promise<void> {
     await this.admitNode(head);
     await this.#logged(async () => {
       const { manager } = this.#parts;
-      if (nodeOf(manager.store, this.#node).role !== "manager") await manager.catchUp(); // it may have been promoted just now
+      if (nodeOf(manager.store, this.#node).role !== "manager") await manager.catchUp(); // it may have just been promoted
       const { role, hostname } = nodeOf(manager.store, this.#node);
       if (role !== "manager")
         throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);
@@ -182,7 +184,10 @@ export class NodeSession {
     );
   }
 
-  /** A certificate of the CA that goes must not get one of the CA that comes. Throws CERTIFICATE_REJECTED then. */
+  /**
+   * Throws CERTIFICATE_REJECTED if the caller's certificate is from the outgoing CA, so that it cannot be
+   * traded for one from the new CA.
+   */
   async certifyEtcd(signingRequest: string): Promise<Renewed> {
     const { manager } = this.#parts;
     const certified = await manager.authority.certifyEtcd(this.#node, signingRequest);
@@ -199,7 +204,7 @@ export class NodeSession {
     return { HasQuorum: !quorum().aborted, Restored: manager.info().restored ?? 0 };
   }
 
-  /** Throws NO_QUORUM, because this manager's records may be old. The node then turns to another manager. */
+  /** Throws NO_QUORUM if this manager's records may be stale, so that the node fails over. */
   async heartbeat(heartbeat: Heartbeat): Promise<void> {
     const { manager, quorum } = this.#parts;
     const peer = this.#peer;
@@ -235,10 +240,10 @@ export class NodeSession {
 
   answer(batch: AnswerBatch): Promise<AnswerReceipt> {
     const inbox = this.manager.inboxes.get(batch.Question);
-    return this.#inTurn(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // its reader has gone
+    return this.#inTurn(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // the caller has gone
   }
 
-  /** Throws UNEXPECTED_CONNECTION unless this manager waits for this node's connection with this ticket. */
+  /** Throws UNEXPECTED_CONNECTION unless this manager expects a dial-back from this node with this ticket. */
   dialBack(ticket: string): Upgrade {
     return { peer: "", take: this.manager.dialBacks.redeem(this.#node, ticket) };
   }
@@ -248,8 +253,9 @@ export class NodeSession {
   }
 
   /**
-   * Addresses cost tokens: those that the request names, those that the store has to write, and those of the answer, which every node
-   * gets. The first two are paid before the work, because many requests may run at once. Throws QUOTA_EXCEEDED too.
+   * Charges tokens for the addresses listed in the request, written to the store, and returned (which fan out
+   * to other nodes). The first two are charged up front because requests can run concurrently. Also throws
+   * QUOTA_EXCEEDED.
    */
   async assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
     const { manager, quotas } = this.#parts;
@@ -279,15 +285,16 @@ export class NodeSession {
     this.manager.addressReports.hear(this.#node);
   }
 
-  /** Runs a feature's route when it is the node's turn. */
+  /** Runs a feature's handler, serialized with the node's other requests. */
   forFeature<T>(run: (request: NodeRequest) => Promise<T> | T): Promise<T> {
     const limitBroadcasts = (what: string) => this.#limitBroadcasts(what);
     return this.#inTurn(async () => run({ manager: this.manager, node: this.#node, limitBroadcasts }));
   }
 
   /**
-   * Ends when the node's certificate no longer counts, and when this manager loses the quorum. The node then asks again, and gets
-   * the reason as an error. The oldest stream of a node that has too many ends too. `known` is as in RecordsRequest.
+   * Streams records until the node's certificate is no longer accepted or this manager loses quorum. The node
+   * then reconnects and gets the reason as an error. If a node has too many streams, the oldest is closed.
+   * See RecordsRequest for `known`.
    */
   async *records(signal: AbortSignal, known = ""): AsyncIterable<RecordChanges> {
     const { manager, quorum, streams } = this.#parts;
@@ -312,12 +319,12 @@ export class NodeSession {
     }
   }
 
-  /** Every request of a node that writes, signs or reads all records goes through here, except its heartbeats. */
+  /** Serializes a node's requests that write, sign or read all records. Heartbeats are exempt. */
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
     return this.#parts.turns.run(this.#holder(this.#peer), work);
   }
 
-  /** Checks the certificate again, because a body can take long to come. */
+  /** Revalidates the certificate, since the request body may have taken a long time to arrive. */
   get #peer(): Peer {
     if (this.#admitted === undefined) throw new WeftError("INTERNAL", "nobody has checked who asks");
     const refusal = this.#refusal(this.#admitted.anyKey);
@@ -325,7 +332,7 @@ export class NodeSession {
     return this.#connection.peer(this.manager.authority.ca);
   }
 
-  /** Returns whose quota a request uses. A thief who speaks from another machine must not use up the node's. */
+  /** Returns the quota to charge. A stolen key used elsewhere must not drain the node's quota. */
   #holder(peer: Peer): string {
     const { manager } = this.#parts;
     const source = this.#sourceOf(peer);
@@ -333,7 +340,7 @@ export class NodeSession {
     return holderAt(peer.id, source, homes);
   }
 
-  /** Whose quota a join uses. */
+  /** The quota key for join requests. */
   get #joiner(): string {
     return `joiner at ${this.#connection.source}`;
   }
@@ -342,7 +349,10 @@ export class NodeSession {
     return { id: isId(this.#token) ? this.#token : "", source: this.#sourceOf(peer) };
   }
 
-  /** Returns from where a node speaks. WireGuard proves the machine that has joined, so its own address there is no second place. */
+  /**
+   * Returns the request's effective source address. WireGuard authenticates the host that joined, so its
+   * tunnel address counts as the address the key was issued to.
+   */
   #sourceOf(peer: Peer): string {
     const { store } = this.manager;
     const { source } = this.#connection;
@@ -354,7 +364,7 @@ export class NodeSession {
     return this.#peer.id;
   }
 
-  /** Comes before the quotas, so that a thief cannot keep the node from being heard. */
+  /** Runs before rate limiting, so an attacker with a stolen key cannot hide the real node. */
   async #provedPeer(): Promise<Peer> {
     const { manager } = this.#parts;
     const peer = this.#connection.peer(manager.authority.ca);
@@ -364,7 +374,7 @@ export class NodeSession {
 
   async #identify(anyKey: boolean): Promise<void> {
     const { manager } = this.#parts;
-    // The node may have joined or renewed its certificate a moment ago, at another manager.
+    // The node may have just joined or renewed its certificate through another manager.
     if (this.#refusal(anyKey) !== undefined) await manager.catchUp();
     this.#admitted = { anyKey };
     const peer = this.#peer;
@@ -372,7 +382,7 @@ export class NodeSession {
     this.#connection.onAdmitted?.(this.#holder(peer));
   }
 
-  /** Returns why the connection's certificate does not count now. */
+  /** Returns the reason the client certificate is currently rejected, if any. */
   #refusal(anyKey: boolean): WeftError | undefined {
     const { manager, clock } = this.#parts;
     try {

@@ -6,13 +6,13 @@ import { recordOf } from "../../store/index.ts";
 import { type AnyTable, ClusterTable } from "../cluster-table.ts";
 import { Goodbye, Heartbeat } from "../protocol.ts";
 
-/** How a node is. It follows from the node's own words to a manager, and from their absence. Gossip has no part in it. */
+/** Node status, derived from heartbeats and shutdown notices rather than from gossip. */
 const NodeStatus = recordOf({
   state: NodeState,
   code: NodeStatusCode,
-  /** Why the node is not ready, or the warning of a node that is. */
+  /** Why the node is not ready or, for a ready node, its warning. */
   reason: z.string(),
-  /** Set if the manager heard nobody at that time. Then the manager itself may have been cut off. */
+  /** Set if the manager had no contact with any node, and so may itself have been partitioned. */
   isDoubtful: z.literal(true).optional(),
 });
 export type NodeStatus = z.infer<typeof NodeStatus>;
@@ -38,22 +38,22 @@ export function nodeStatus(code: NodeStatusCode, reported?: string): NodeStatus 
   return { state, code, reason: reported ?? reason };
 }
 
-/** A node needs some seconds to find a restored manager. Until then it can get neither tasks nor addresses. */
+/** After a restore, a node gets no tasks or addresses until it finds the new manager. */
 export const notHeardYet: NodeStatus = nodeStatus("awaiting-reconnect");
 
-/** The times after which a silent node loses its tasks, in ms. */
+/** Timeouts after which an unresponsive node loses its tasks, in ms. */
 export const LivenessTimes = recordOf({
-  /** Without a heartbeat for so long, a node gets no new tasks. If its host is dead, it loses its running tasks too. */
+  /** Time without a heartbeat until a node gets no new tasks, or loses all if its host is dead. */
   heartbeatTimeout: z.number(),
-  /** While its host answers, a node keeps its running tasks and its names for so long. */
+  /** How long a node keeps its tasks and DNS names while its host is still reachable. */
   restartGrace: z.number(),
 });
 export type LivenessTimes = z.infer<typeof LivenessTimes>;
 
-/** With these times, a dead host's tasks run elsewhere within ten seconds. */
+/** These defaults reschedule a dead host's tasks within ten seconds. */
 export const defaultTimes: LivenessTimes = { heartbeatTimeout: 8000, restartGrace: 300_000 };
 
-/** A node sends so many heartbeats within the timeout, so that some may get lost. */
+/** Nodes send several heartbeats per timeout, so a few can be lost. */
 export const heartbeatsPerTimeout = 6;
 
 const ReportedRecord = Heartbeat.pick({
@@ -64,21 +64,21 @@ const ReportedRecord = Heartbeat.pick({
 });
 type ReportedRecord = z.infer<typeof ReportedRecord>;
 
-/** What each node's last heartbeat said. If all nodes got it, each change would reach each node. */
+/** Each node's last heartbeat. Kept on managers to avoid fanning out every change. */
 const reportedTable = new ClusterTable({
   name: "reported",
   schema: ReportedRecord,
   audience: "managers",
   endsWithNode: true,
 });
-/** The last words of the nodes whose daemons have ended in order, until they return. */
+/** Shutdown notices from daemons that stopped gracefully, kept until they restart. */
 export const goodbyeTable = new ClusterTable({
   name: "goodbyes",
   schema: Goodbye,
   audience: "all nodes",
   endsWithNode: true,
 });
-/** What the leader has found out about the nodes that send no heartbeats. */
+/** The status the leader has assigned to nodes that stopped sending heartbeats. */
 export const silenceTable = new ClusterTable({
   name: "silent",
   schema: NodeStatus,
@@ -86,15 +86,15 @@ export const silenceTable = new ClusterTable({
   endsWithNode: true,
 });
 
-/** The tables from which {@link statusOf} reads. Their keys are the nodes' ids. */
+/** The tables {@link statusOf} reads, all keyed by node ID. */
 export const statusTables: readonly AnyTable[] = [reportedTable, goodbyeTable, silenceTable];
 
-/** Returns what a node's last heartbeat said. */
+/** Returns the state reported in a node's last heartbeat. */
 export function reportedBy(reader: StoreReader, node: Id): ReportedRecord {
   return reportedTable.get(reader, node) ?? { KeysRevision: 0, CasRevision: 0, Hindrance: "" };
 }
 
-/** Returns how a node is. */
+/** Derives a node's status from its liveness record, shutdown notice and last heartbeat. */
 export function statusOf(reader: StoreReader, node: Id): NodeStatus {
   const silence = silenceTable.get(reader, node);
   const goodbye = goodbyeTable.get(reader, node);
@@ -106,17 +106,17 @@ export function statusOf(reader: StoreReader, node: Id): NodeStatus {
   return Hindrance === "" ? nodeStatus("ready", Warning) : nodeStatus("unready", Hindrance);
 }
 
-/** Whether the managers hear a node with this status. */
+/** Whether a node with this status is sending heartbeats. */
 export function answers({ state }: NodeStatus): boolean {
   return state === "ready" || state === "unready";
 }
 
-/** Whether a heartbeat changes the records. Most heartbeats do not, and cost no transaction. */
+/** Whether a heartbeat changes stored state. Most don't, and so need no transaction. */
 export function isNews(reader: StoreReader, node: Id, heartbeat: Heartbeat): boolean {
   return endsGoodbye(reader, node, heartbeat) || !deepEqual(reportOf(heartbeat), reportedBy(reader, node));
 }
 
-/** Records what a heartbeat says about its node. */
+/** Stores a heartbeat and clears any shutdown notice from an earlier daemon run. */
 export function recordHeartbeat(transaction: Transaction, node: Id, heartbeat: Heartbeat): void {
   if (endsGoodbye(transaction, node, heartbeat)) goodbyeTable.delete(transaction, node);
   reportedTable.put(transaction, node, reportOf(heartbeat));

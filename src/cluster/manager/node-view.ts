@@ -2,31 +2,31 @@ import type { Id } from "../../core/index.ts";
 import type { StoreEntry, StoreKey, StoreReader } from "../../store/index.ts";
 import type { AnyTable, Audience } from "../cluster-table.ts";
 
-/** Who gets a record: its table's audience, and the id of the node or of the topic if the audience needs one. */
+/** A record's recipients: its table's audience, plus a node or topic ID where applicable. */
 export type Address = `${Audience} ${string}`;
 
 const idLength = 64;
 
-/** Returns who gets the record with a key of the store. */
+/** Returns the recipients of the record stored under `key`. */
 export function addressOf(tables: readonly AnyTable[], key: StoreKey): Address {
   const { audience = "managers", folder = "" } = tableOf(tables, key) ?? {};
   const hasId = audience === "one node" || audience === "subscribers";
   return `${audience} ${hasId ? key.slice(folder.length, folder.length + idLength) : ""}`;
 }
 
-/** The part of a manager's records that one node gets. The rest is for managers only: keys, tokens, and what other nodes run. */
+/** The records replicated to one node. Excludes manager secrets and other nodes' workloads. */
 export class NodeView {
   readonly #reader: StoreReader;
   readonly #tables: readonly AnyTable[];
   readonly #node: Id;
   readonly #onAddress: (address: Address, gets: boolean) => void;
   readonly #addresses = new Set<Address>();
-  /** The topics that the node's own records name, by the keys of these records. */
+  /** The topic referenced by each of the node's own records, by record key. */
   readonly #topics = new Map<StoreKey, Id>();
-  /** How many of these records name each topic. */
+  /** Reference count per topic. */
   readonly #uses = new Map<Id, number>();
 
-  /** `onAddress` is called when the node begins or ceases to get the records of an address. */
+  /** `onAddress` is called when the node subscribes to or unsubscribes from a scope. */
   constructor(
     reader: StoreReader,
     tables: readonly AnyTable[],
@@ -39,7 +39,7 @@ export class NodeView {
     this.#onAddress = onAddress;
   }
 
-  /** Returns all records of the node. It has to come before {@link readChanges}. */
+  /** Returns all records visible to the node. Must be called before {@link readChanges}. */
   readAll(): readonly StoreEntry[] {
     const own = this.#turn("one node", this.#node, true);
     for (const { key, value } of own) this.#noteTopic(key, value);
@@ -47,7 +47,10 @@ export class NodeView {
     return [...this.#turn("all nodes", "", true), ...own, ...ofTopics];
   }
 
-  /** Returns the values of changed keys, and those of each topic that comes or goes with them. null stands for a record that has gone. */
+  /**
+   * Returns the values of the changed keys, plus the records of any topics they add or drop. Deleted records
+   * are null.
+   */
   readChanges(keys: ReadonlySet<StoreKey>): ReadonlyMap<StoreKey, unknown> {
     const changes = new Map<StoreKey, unknown>(
       Array.from(keys, (key) => [key, this.#reader.get(key) ?? null]),
@@ -66,7 +69,7 @@ export class NodeView {
     for (const address of this.#addresses) this.#onAddress(address, false);
   }
 
-  /** Begins or ends the node's part in an address. Returns the records of that address. */
+  /** Subscribes to or unsubscribes from a scope, and returns its records. */
   #turn(audience: Audience, id: string, gets: boolean): readonly StoreEntry[] {
     const address: Address = `${audience} ${id}`;
     if (gets) this.#addresses.add(address);
@@ -77,7 +80,7 @@ export class NodeView {
       .flatMap(({ folder }) => [...this.#reader.range(folder + id)]);
   }
 
-  /** Counts the topic that a record names now. Returns the topics whose counts have changed. */
+  /** Updates topic reference counts for a record. Returns the topics whose counts changed. */
   #noteTopic(key: StoreKey, value: unknown): readonly Id[] {
     const table = tableOf(this.#tables, key);
     const before = this.#topics.get(key);

@@ -13,47 +13,47 @@ import {
 } from "./node-status.ts";
 import { type NodeRecord, nodeTable } from "./records.ts";
 
-/** What one look at the nodes needs besides the records. */
+/** Inputs to one liveness check, other than the store. */
 export interface WatchFacts {
-  /** This manager's node. */
+  /** The local node's ID. */
   readonly own: Id;
   readonly hasQuorum: boolean;
-  /** Only the leader records what it finds. The others look too, so that a new leader need not begin anew. */
+  /** Only the leader stores results. Followers also check, so failover doesn't reset the timers. */
   readonly leads: boolean;
   readonly probes: HostProbes;
 }
 
-/** A node without recent heartbeats. Times are in ms of the monotonic clock. */
+/** A node with no recent heartbeat. Times are in monotonic ms. */
 interface SilentNode extends HostSigns, Pick<NodeRecord, "id" | "address"> {
   readonly heard: number;
-  /** Whether its daemon has said goodbye. */
+  /** Whether the daemon sent a shutdown notice. */
   readonly isAway: boolean;
-  /** Whether the node has said nothing since the cluster was restored. */
+  /** Whether the node has yet to reconnect after a cluster restore. */
   readonly isUnheard: boolean;
 }
 
-/** The time between two looks, in ms. */
+/** Interval between liveness checks. */
 export const watchEveryMs = 500;
-/** After a longer time between two looks, in ms, this manager itself has stood still. */
+/** A longer gap between checks means that this manager itself stalled. */
 const stalledMs = 2500;
-/** How many hosts one look probes, in about 50 ms. With thousands of probes, a manager would have no time to hear their nodes again. */
+/** Probes per check (about 50 ms). Sending thousands would starve heartbeat processing. */
 const probesPerLook = 100;
 
-/** Knows when a manager last heard each node, and decides which nodes are disconnected or down. */
+/** Tracks node heartbeats and marks nodes as disconnected or down. */
 export class NodeWatch {
   readonly #store: Store;
   readonly #clock: Pick<Clock, "monotonic">;
-  /** When each node was last heard by any manager. All times are in ms of the monotonic clock. */
+  /** Each node's last contact with any manager. All times are in monotonic ms. */
   readonly #heard = new Map<Id, number>();
   /** When each node was last away or down. */
   readonly #excused = new Map<Id, number>();
   readonly #firstSeen = new Map<Id, number>();
-  /** When the silence of the nodes last said nothing about them, because this manager could not hear. */
+  /** The last time that missed heartbeats could have been this manager's own fault. */
   #deaf = Number.NEGATIVE_INFINITY;
-  /** The heartbeat timeout at the last look, in ms. */
+  /** The heartbeat timeout as of the last check, in ms. */
   #timeout = 0;
   #lastLook = Number.NEGATIVE_INFINITY;
-  /** When this manager could last hear others. */
+  /** When this manager last had contact with any other node. */
   #lastHearing = Number.NEGATIVE_INFINITY;
 
   constructor(store: Store, clock: Pick<Clock, "monotonic">) {
@@ -61,31 +61,34 @@ export class NodeWatch {
     this.#clock = clock;
   }
 
-  /** Notes that a node has spoken to this manager. */
+  /** Records that a node just contacted this manager. */
   hear(node: Id): void {
     this.#heard.set(node, this.#clock.monotonic());
   }
 
-  /** Whether any manager has heard a node within the heartbeat timeout. */
+  /** Whether the node has contacted any manager within the heartbeat timeout. */
   hears(node: Id): boolean {
     return this.#clock.monotonic() - this.#lastHeard(node) < this.#timeout;
   }
 
-  /** Returns when each node was last heard, here or at other managers: two managers may reach each other only through this one. */
+  /**
+   * Returns when each node was last seen. Includes contact with other managers, because two managers may only
+   * be connected through this one.
+   */
   heard(): HeardNodes {
     const now = this.#clock.monotonic();
     return Array.from(this.#heard, ([Node, time]) => ({ Node, Ago: now - time }));
   }
 
   /**
-   * Takes the {@link heard} of another manager. `asked` is when the question was sent, in ms of the monotonic clock. Counted from
-   * the answer, a heartbeat would become younger each time the managers pass it on.
+   * Merges another manager's {@link heard} response. `asked` is when the request was sent, in monotonic ms.
+   * Measuring from the response would make a heartbeat look newer each time it is relayed.
    */
   hearOf(nodes: HeardNodes, asked = this.#clock.monotonic()): void {
     for (const { Node, Ago } of nodes) this.#heard.set(Node, Math.max(asked - Ago, this.#lastHeard(Node)));
   }
 
-  /** Looks at all nodes, and records the changes. It has to be called every {@link watchEveryMs}. Throws the store's errors. */
+  /** Checks all nodes and stores changes. Call every {@link watchEveryMs}. Throws store errors. */
   async look(facts: WatchFacts): Promise<void> {
     const changes = [...this.#judgeAll(facts)].filter(
       ([id, status]) => !deepEqual(status, silenceTable.get(this.#store, id)),
@@ -95,14 +98,17 @@ export class NodeWatch {
       for (const [id, status] of changes) {
         if (status === undefined || !nodeTable.has(transaction, id)) silenceTable.delete(transaction, id);
         else silenceTable.put(transaction, id, status);
-        // No node shall learn the names of a dead host's containers from its goodbye.
+        // Drop the shutdown notice so that nodes don't learn a dead host's container names from it.
         if (status?.state === "down" && goodbyeTable.get(transaction, id)?.Reason === "restart")
           goodbyeTable.delete(transaction, id);
       }
     });
   }
 
-  /** Returns the status of each node that is silent, and undefined for each that is heard. Nodes that are down stay so until then. */
+  /**
+   * Returns each silent node's status, and undefined for live ones. A down node stays down until it is seen
+   * again.
+   */
   #judgeAll({ own, hasQuorum, probes }: WatchFacts): ReadonlyMap<Id, NodeStatus | undefined> {
     const now = this.#clock.monotonic();
     const { times } = fabricIn(this.#store);
@@ -137,12 +143,12 @@ export class NodeWatch {
     this.#probe(silent, probes, hasStalled ? watchEveryMs : now - this.#lastLook);
     this.#lastLook = now;
     if (hearsOthers || hasStalled) this.#lastHearing = now;
-    // If several nodes fall silent at once and nobody is left, this manager is more likely cut off than they are dead.
-    // Nodes that it has not heard since a restore have not fallen silent: their loss is why the user has restored.
+    // If several nodes go silent together and none is left, this manager is more likely partitioned than they
+    // are dead. Nodes not seen since a restore don't count: losing them is probably why the user restored.
     const fallenSilent = silent.filter(({ isUnheard }) => !isUnheard);
     const doubtsItself =
       !hearsOthers && fallenSilent.length > 1 && now - this.#lastHearing < times.restartGrace;
-    // After a shorter timeout was set, the nodes first have to hear of it.
+    // If the timeout was shortened, give nodes time to pick up the new value.
     if (doubtsItself || hasStalled || !hasQuorum || times.heartbeatTimeout < this.#timeout) this.#deaf = now;
     this.#timeout = times.heartbeatTimeout;
     for (const node of silent) {
@@ -153,8 +159,8 @@ export class NodeWatch {
   }
 
   /**
-   * Probes the hosts of silent nodes. Many hosts take turns, and the one that has waited longest comes first. A late look probes more of
-   * them, so that each has its turn about four times within the heartbeat timeout.
+   * Probes the hosts of silent nodes, least recently probed first. A delayed check probes more hosts, so that
+   * each is probed about four times per heartbeat timeout.
    */
   #probe(silent: readonly SilentNode[], probes: HostProbes, sinceLastLookMs: number): void {
     const { times, gossipPort: port } = fabricIn(this.#store);
@@ -164,7 +170,7 @@ export class NodeWatch {
       probes.probe(id, { address, port });
   }
 
-  /** Returns a silent node's status, or undefined if it stays as it is. */
+  /** Returns a silent node's new status, or undefined if it is unchanged. */
   #judge(
     node: SilentNode,
     { heartbeatTimeout, restartGrace }: LivenessTimes,
@@ -179,9 +185,9 @@ export class NodeWatch {
     if (!isOverdue(excused)) return undefined;
     const hasMissedProbe = sent > Math.max(heard, answered);
     if (isOverdue(answered)) return hasMissedProbe ? nodeStatus("host-unreachable") : undefined;
-    // Nobody has started a crashed daemon again, so nobody will look after its tasks.
-    // A daemon that fell silent while this manager could not hear may have said goodbye in vain.
-    // The time counts from the first refusal: the daemon may have run until then, behind a cut.
+    // The daemon crashed and was not restarted, so its tasks are unsupervised. Skip this if we could have
+    // missed its shutdown notice. Measure from the first refused connection, since the daemon may have been
+    // running behind a partition until then.
     if (!isAway && isOverdue(refusedSince) && heard > this.#deaf) return nodeStatus("daemon-crashed");
     if (now - heard > restartGrace) return nodeStatus("grace-expired");
     if (isAway || isUnheard) return undefined;

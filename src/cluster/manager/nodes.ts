@@ -31,28 +31,28 @@ import {
 } from "./records.ts";
 import { releaseRetired } from "./remove-network.ts";
 
-/** What a user changes about a node. What is not given stays. */
+/** A user's update to a node. Omitted fields are left unchanged. */
 export interface NodeChange {
   readonly role?: Role;
   readonly hostname?: string;
   readonly availability?: Availability;
-  /** Whether the node passes on the packets of others, also as a worker. */
+  /** Whether the node relays traffic for other nodes, even as a worker. */
   readonly isRelay?: boolean;
-  /** Ends a relay also if other nodes may need it. */
+  /** Disables relaying even if other nodes may depend on it. */
   readonly force?: boolean;
   /** Labels to add or replace. */
   readonly labels?: Readonly<Record<string, string>>;
   /** The keys of labels to remove. */
   readonly removedLabels?: readonly string[];
-  /** The address at which the node itself is; see confirmAddress(). */
+  /** The address the user confirms as the genuine node's; see confirmAddress(). */
   readonly confirmedAddress?: IpAddress;
 }
 
 const maxNodes = 65_535;
-/** The most nodes that have got a certificate at one address. Each node has quotas, and its record costs every other node. */
+/** Node limit per source address, since each node gets its own quotas and adds load on the rest. */
 const mostAtOneAddress = 16;
 
-/** Records a new node. Throws CLUSTER_FULL, and the errors of {@link updateFacts}. */
+/** Adds a node record. Throws CLUSTER_FULL or any error from {@link updateFacts}. */
 export function addNode(
   transaction: Transaction,
   { id, role }: NodeIdentity,
@@ -93,9 +93,10 @@ export function addNode(
 }
 
 /**
- * Records what a node says about itself, except its name. Writes nothing if it is not new: all nodes would be told. `source` is
- * the address from which the node speaks. Only by it can a node prove that it has got another node's address. Throws NODE_REMOVED,
- * INVALID_ADDRESS, INVALID_PREFIX, and INVALID_REQUEST for an address that other nodes cannot use or have themselves.
+ * Stores updated node info, except the hostname. Skips the write if nothing changed, since it would fan out
+ * to every node. A node can take over another node's address only if the request comes from that address
+ * (`source`). Throws NODE_REMOVED, INVALID_ADDRESS, INVALID_PREFIX, or INVALID_REQUEST for an unroutable or
+ * conflicting address.
  */
 export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts, source: string): void {
   const node = nodeOf(transaction, id);
@@ -107,7 +108,7 @@ export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts, 
   if (!deepEqual(changed, node)) nodeTable.put(transaction, id, changed);
 }
 
-/** Throws INVALID_REQUEST if another node has one of `addresses`. `isGone` says whether that node has given the address up. */
+/** Throws INVALID_REQUEST if another node has one of `addresses`, unless that node `isGone`. */
 function refuseTaken(
   addresses: readonly IpAddress[],
   others: readonly NodeRecord[],
@@ -122,15 +123,19 @@ function refuseTaken(
   }
 }
 
-/** Returns a node's name. If another node has it already, the node stays marked even after that node's removal: it may be an impostor. */
+/**
+ * Validates a hostname and flags a name collision. The flag persists after the other node is removed, because
+ * this one may be an impostor.
+ */
 function named(hostname: string, others: readonly NodeRecord[]): Pick<NodeRecord, "hostname" | "isNamesake"> {
   const isNamesake = others.some((other) => other.hostname === hostname) || undefined;
   return { hostname: checkedName(hostname), isNamesake };
 }
 
 /**
- * Records what a user sets about a node. Throws NODE_REMOVED, and INVALID_REQUEST for a label or an address that it does not have, or for a relay.
- * For a new role, throws FEATURE_MISSING without etcd, and NODE_IN_USE for the last manager. Throws NODE_IN_USE for a needed relay too.
+ * Applies a user's changes to a node. Throws NODE_REMOVED; INVALID_REQUEST for an unknown label or address or
+ * an invalid relay change; FEATURE_MISSING for a promotion without etcd; or NODE_IN_USE for the last manager
+ * or a required relay.
  */
 export function updateNode(transaction: Transaction, id: Id, change: NodeChange): void {
   const node = nodeOf(transaction, id);
@@ -138,14 +143,14 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
   const labels = new Map(Object.entries({ ...node.labels, ...change.labels }));
   for (const key of removedLabels)
     if (!labels.delete(key))
-      throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // Docker's words
+      throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // matches Docker
   if (change.confirmedAddress !== undefined) confirmAddress(transaction, id, change.confirmedAddress);
   const changed = {
     ...withRelayMark(withRole(transaction, node, change.role), change.isRelay),
     ...(change.hostname !== undefined &&
       named(
         change.hostname,
-        nodeTable.list(transaction).filter((other) => other.id !== id && !other.isNamesake), // the user chooses among namesakes
+        nodeTable.list(transaction).filter((other) => other.id !== id && !other.isNamesake), // a rename resolves the collision
       )),
     availability,
     labels: Object.fromEntries(labels),
@@ -214,7 +219,10 @@ function refuseEndOfRelay(reader: StoreReader, node: NodeRecord): void {
   );
 }
 
-/** Removes a node from `tables`, and frees its addresses. Throws NODE_REMOVED, and NODE_IN_USE for one of several managers, or without `force` for a needed relay. */
+/**
+ * Removes a node from `tables` and frees its addresses. Throws NODE_REMOVED, or NODE_IN_USE if the node is
+ * one of several managers or (without `force`) a required relay.
+ */
 export function removeNode(
   transaction: Transaction,
   tables: readonly AnyTable[],
@@ -231,7 +239,7 @@ export function removeNode(
       "NODE_IN_USE",
       `node ${hostname} is a manager: run weft node demote ${hostname} first`,
     );
-  if (!force) refuseEndOfRelay(transaction, node); // also if it is down: its kernel may still relay
+  if (!force) refuseEndOfRelay(transaction, node); // even if down: its kernel may still relay
   for (const table of tables) if (table.endsWithNode) table.deleteAll(transaction, id);
   releaseRetired(
     transaction,
@@ -242,7 +250,7 @@ export function removeNode(
   for (const network of networkTable.list(transaction)) freeAll(transaction, network.id, id);
 }
 
-/** Returns the record of a node. Throws NODE_REMOVED. */
+/** Looks up a node. Throws NODE_REMOVED. */
 export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
   const node = nodeTable.get(reader, id);
   if (node === undefined)
@@ -253,7 +261,7 @@ export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
   return node;
 }
 
-/** The kernel's limit for a host name, in bytes: __NEW_UTS_LEN in include/uapi/linux/utsname.h. */
+/** The kernel's hostname limit in bytes: __NEW_UTS_LEN in include/uapi/linux/utsname.h. */
 const maxHostname = 64;
 
 function checkedName(name: string): string {

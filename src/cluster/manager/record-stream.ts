@@ -7,32 +7,33 @@ import { type Address, addressOf, NodeView } from "./node-view.ts";
 import { Quota } from "./quota.ts";
 import { TurnBudget } from "./turn-budget.ts";
 
-/** So many records go out in one turn of the event loop, in about 20 ms. A message costs as much as some records, besides its own. */
+/** Records sent per event-loop iteration (about 20 ms), and per-message overhead in records. */
 const recordsPerTurn = 4000;
 const recordsPerMessage = 40;
 
 /**
- * The messages with changes to all nodes together. A change reaches thousands of nodes at once. During a long row of changes, each stream
- * waits for its turn, and its message gets longer. A message takes about 0.3 ms, so the streams never take all of the manager's time.
- * Messages with a node's own records have such a rate too. Otherwise a worker that keeps a network busy would delay the tasks of all nodes.
+ * Rate limit for change messages across all nodes. One change can fan out to thousands of nodes at about 0.3
+ * ms per message, so under sustained churn streams wait and batch their changes instead of saturating the
+ * manager. Node-specific records get a separate bucket with the same rate, so that one worker churning a
+ * network cannot delay every node's tasks.
  */
 const messageRate = { perSecond: 500, burst: 2500 };
 
-/** What the manager knows about one open stream. */
+/** The state of one open record stream. */
 interface Stream {
-  /** The keys that have changed since its last message. */
+  /** Keys changed since the last message. */
   readonly changed: Set<StoreKey>;
-  /** Whether one of them is for this node alone. */
+  /** Whether any changed key is specific to this node. */
   hasOwn: boolean;
-  /** Called for the first of these keys, and for the first own one. */
+  /** Called on the first changed key and on the first node-specific one. */
   wake: () => void;
-  /** The turn for shared changes that it has reserved and not used, in ms of the monotonic clock. */
+  /** The reserved but unused send slot for shared changes, in monotonic ms. */
   sharedTurn?: number | undefined;
 }
 
 /**
- * Sends each node the records that concern it. A commit touches only the streams that get one of its records. The changes that come
- * while a stream waits for its turn, or for its node, share one message.
+ * Streams the relevant records to each node. A commit wakes only the affected streams. Changes that arrive
+ * during rate limiting or backpressure are batched into one message.
  */
 export class RecordStreams {
   readonly #store: Store;
@@ -41,7 +42,7 @@ export class RecordStreams {
   readonly #messages: Quota;
   readonly #budget = new TurnBudget(recordsPerTurn);
   readonly #listeners = new Map<Address, Set<Stream>>();
-  /** Absent while no stream is open. */
+  /** Undefined while no stream is open. */
   #unwatch: Unsubscribe | undefined;
 
   constructor(store: Store, tables: readonly AnyTable[], clock: Clock) {
@@ -51,12 +52,12 @@ export class RecordStreams {
     this.#tables = tables;
   }
 
-  /** Returns all records that a node gets. */
+  /** Returns a snapshot of the records visible to a node. */
   all(node: Id): RecordChanges {
     return firstMessage(new NodeView(this.#store, this.#tables, node, () => {}).readAll(), "");
   }
 
-  /** Yields the records that a node lacks, and then each change, until `signal` fires. `known` is as in RecordsRequest. */
+  /** Yields the records missing from `known` (see RecordsRequest), then changes until aborted. */
   async *open(node: Id, known: string, signal: AbortSignal): AsyncIterable<RecordChanges> {
     const stream: Stream = { changed: new Set(), hasOwn: false, wake: () => {} };
     const view = new NodeView(this.#store, this.#tables, node, (address, gets) =>
@@ -85,7 +86,7 @@ export class RecordStreams {
     }
   }
 
-  /** Resolves when a stream has changes and may send them, or when `signal` has fired. */
+  /** Resolves when the stream has changes and the rate limit allows sending, or on abort. */
   async #untilTurn(stream: Stream, signal: AbortSignal): Promise<void> {
     if (stream.changed.size === 0)
       await new Promise<void>((resolve) => {
@@ -101,13 +102,13 @@ export class RecordStreams {
     if (!signal.aborted && stream.hasOwn) await this.#sleepUntil(reserve("own"), stream);
   }
 
-  /** Resolves at a time of the monotonic clock, or when the stream is woken. */
+  /** Sleeps until the given monotonic time or until the stream is woken. */
   async #sleepUntil(time: number, stream: Stream): Promise<void> {
     const waitMs = time - this.#clock.monotonic();
     if (waitMs <= 0) return;
     const woken = new AbortController();
     stream.wake = () => woken.abort();
-    await this.#clock.sleep(waitMs, woken.signal).catch(() => {}); // an own record has come, or the stream ends
+    await this.#clock.sleep(waitMs, woken.signal).catch(() => {}); // woken by a node-specific record or abort
   }
 
   #listen(stream: Stream, address: Address, listens: boolean): void {

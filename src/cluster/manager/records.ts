@@ -23,74 +23,73 @@ import {
 import { ClusterTable } from "../cluster-table.ts";
 import { Role } from "../identity/certificates.ts";
 
-/** Whether a node takes tasks. It does not matter to containers that people start on the node. */
+/** Whether tasks can be scheduled on a node. Does not affect standalone containers. */
 const Availability = z.enum(["active", "pause", "drain"]);
 export type Availability = z.infer<typeof Availability>;
 
-/** A manager's part in the decisions about the records. `member` is etcd's id of the manager, in decimal. */
+/** A manager's role in consensus. `member` is its etcd member ID, in decimal. */
 const Membership = z.discriminatedUnion("state", [
-  /** The first manager decides alone, until a second manager comes and the records move to etcd. */
+  /** A single manager runs without etcd. Records migrate to etcd when a second manager is added. */
   recordOf({ state: z.literal("sole") }),
-  /** A member of etcd without a vote. `hasCopied` is set when its etcd has all but the last commits. */
+  /** A non-voting etcd member. `hasCopied` is set once it has nearly caught up. */
   recordOf({ state: z.literal("learner"), member: z.string(), hasCopied: z.literal(true).optional() }),
   recordOf({ state: z.literal("voter"), member: z.string() }),
 ]);
 
-/** How WireGuard reaches a node. */
+/** A node's WireGuard peer configuration. */
 const NodeWireguard = recordOf({
   /** The public key in base64. It never changes. */
   key: z.string(),
   /** The UDP port. */
   port: z.number(),
-  /** The host's own address outside the tunnel. Behind different NATs, several nodes can have the same one. */
+  /** The host's local address outside the tunnel. Nodes behind different NATs may share one. */
   address: AddressText,
-  /** All addresses at which others may reach the host, the best one first. */
+  /** Candidate addresses for reaching the host, in order of preference. */
   addresses: arrayOf(AddressText),
 });
 
-/** A node of the cluster. */
 export const NodeRecord = recordOf({
   id: IdText,
-  /** Unique in the cluster, from 1 to 65,535. The MAC address of the node's overlay bridges contains it. */
+  /** Unique within the cluster, 1 to 65,535. Embedded in the MAC of the node's overlay bridges. */
   number: z.number(),
-  /** The host's name when it joined. Only a user can change it, because constraints and commands rely on it. */
+  /** The hostname at join time. Only users can change it, as constraints and commands rely on it. */
   hostname: z.string(),
-  /** Set if another node had the name when this node got it. The constraint `node.hostname==NAME` does not mean this node then. */
+  /** Set if the hostname was already taken. `node.hostname==NAME` then doesn't match this node. */
   isNamesake: z.literal(true).optional(),
-  /** Whether the node can be one of several managers. */
+  /** Whether etcd is available on the node, as required for a multi-manager cluster. */
   hasEtcd: z.boolean().optional(),
-  /** What the node offers to tasks, by its own word. `memory` is in bytes. */
+  /** Self-reported resources available to tasks. `memory` is in bytes. */
   machine: recordOf({ architecture: z.string(), memory: z.number(), cpus: z.number() }).optional(),
   /** The version of weft on the node. */
   version: z.string(),
-  /** The role that users have given the node. */
+  /** The desired role. */
   role: Role,
-  /** The leader makes it follow the role. So a new manager has none at first, and a demoted one keeps it for a moment. */
+  /** Reconciled with `role` by the leader, so it lags briefly after a promotion or demotion. */
   membership: Membership.optional(),
   availability: Availability,
   labels: mapOf(z.string()),
-  /** Where the other nodes reach the node. With WireGuard, this address and the VTEP are inside the tunnel. */
+  /** The address other nodes connect to. With WireGuard, this and the VTEP are tunnel addresses. */
   address: AddressText,
-  /** The node's VTEP: other nodes send the packets of overlay networks to this address. */
+  /** The VXLAN tunnel endpoint, where other nodes send overlay traffic. */
   vtep: AddressText,
-  /** Set on all nodes of a cluster with WireGuard. */
+  /** Set on every node if the cluster uses WireGuard. */
   wireguard: NodeWireguard.optional(),
-  /** Set if a user trusts the node to pass on the packets of others. */
+  /** Set if a user has designated the node as a relay. */
   isRelay: z.literal(true).optional(),
-  /** Set on each relay: the block of the probes that it carries. It stays, because a stopped daemon could not follow a change. */
+  /** The address block for probes via this relay. Fixed, as a stopped daemon would miss a change. */
   relayBlock: z.number().optional(),
-  /** The subnets that the node reaches without a router. A subnet that a user chooses must not overlap them. */
+  /** Directly connected subnets. User-specified subnets must not overlap them. */
   subnets: arrayOf(PrefixText),
-  /** What the subnets that the managers choose have to avoid; see UsedPrefixes. Default: `subnets`. */
+  /** Prefixes that automatic subnet allocation must avoid; see UsedPrefixes. Default: `subnets`. */
   used: recordOf({ taken: arrayOf(PrefixText), routed: arrayOf(PrefixText) }).optional(),
-  /** The size in bytes of the largest IP packet that travels whole between the node and every other one. */
+  /** The smallest path MTU between this node and any other, in bytes. */
   mtu: z.number().optional(),
-  /** Time at which the node joined, in ms since 1970. */
+  /** Join time, in Unix ms. */
   joined: z.number(),
 });
 export type NodeRecord = z.infer<typeof NodeRecord>;
 
-/** The nodes by their ids. */
+/** Nodes, keyed by ID. */
 export const nodeTable = new ClusterTable({
   name: "nodes",
   schema: NodeRecord,
@@ -99,8 +98,8 @@ export const nodeTable = new ClusterTable({
 });
 
 /**
- * The ids of the managers that were demoted or removed. Their certificates may still be valid, so the other nodes have to refuse them.
- * A removed worker needs no such record: no node connects to a worker.
+ * IDs of demoted or removed managers. Their certificates may still be valid, so nodes must reject them
+ * explicitly. Workers need no entry because nodes never connect to them.
  */
 export const removedManagerTable = new ClusterTable({
   name: "removed-managers",
@@ -108,99 +107,102 @@ export const removedManagerTable = new ClusterTable({
   audience: "all nodes",
 });
 
-/** Returns the address that a node has on its own link. */
+/** Returns the node's local underlay address. */
 export function hostAddressOf({ address, wireguard }: NodeRecord): IpAddress {
   return wireguard?.address ?? address;
 }
 
-/** Returns the address at which a machine without WireGuard reaches a node. */
+/** Returns the address at which a node is reachable from outside WireGuard. */
 export function advertisedAddressOf({ address, wireguard }: NodeRecord): IpAddress {
   return wireguard?.addresses[0] ?? address;
 }
 
-/** Returns etcd's id of a node. Undefined if the node is no member of etcd. */
+/** Returns the node's etcd member ID, or undefined if it is not a member. */
 export function etcdMemberOf({ membership }: Pick<NodeRecord, "membership">): string | undefined {
   return membership?.state === "sole" ? undefined : membership?.member;
 }
 
-/** Returns the managers of which a majority has to agree to each change. */
+/** Returns the managers that count toward quorum. */
 export function votersAmong(nodes: readonly NodeRecord[]): readonly NodeRecord[] {
   const managers = nodes.filter(({ role }) => role === "manager");
   return managers.filter(({ membership }) => membership?.state === "sole" || membership?.state === "voter");
 }
 
-/** Returns the share of connections that each task on a node gets, from its label `weft.weight`. Default: 1. */
+/** Returns the load balancing weight of a node's tasks, from label `weft.weight`. Default: 1. */
 export function weightOf({ labels }: Pick<NodeRecord, "labels">): number {
   return Number(labels["weft.weight"] ?? 1);
 }
 
-/** Returns the MTU between the nodes, in bytes: the smallest that one of them has told. */
+/** Returns the cluster-wide MTU: the smallest reported by any node. */
 export function mtuBetween(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
   return Math.min(65_535, ...nodes.flatMap(({ mtu }) => mtu ?? []));
 }
 
-/** A subnet of a cluster's network. */
+/** One subnet of a cluster network. */
 const ClusterSubnet = recordOf({
   family: FamilyNumber,
   subnet: PrefixText,
-  /** The part of the subnet that addresses are chosen from. */
+  /** The range within the subnet that addresses are allocated from. */
   range: PrefixText,
-  /** Addresses that other machines use, by name. No endpoint gets them. */
+  /** Auxiliary addresses used by other hosts, by name. Never assigned to endpoints. */
   reserved: mapOf(AddressText),
-  /** An overlay network has none: each host is the gateway of its own containers. */
+  /** Unset for overlay networks, where each host is the gateway for its own containers. */
   gateway: AddressText.optional(),
-  /** The IPAM plugin's name for the space that the subnet belongs to. */
+  /** The IPAM plugin's address space for this subnet. */
   addressSpace: z.string().optional(),
 });
 export type ClusterSubnet = z.infer<typeof ClusterSubnet>;
 
-/** A network of the whole cluster. */
+/** A cluster-scoped network. */
 export const ClusterNetwork = recordOf({
   id: IdText,
   name: z.string(),
   driver: z.string().default("overlay"),
   /** The VXLAN network identifier of an overlay network, 24 bits. */
   vni: z.number().optional(),
-  /** The configuration network that each node has with its own options, such as the parent. */
+  /** The config-only network that supplies per-node options, such as the parent interface. */
   configFrom: z.string().optional(),
-  /** The plugin that gives the subnets and addresses. Default: the managers choose them. */
+  /** The IPAM plugin, if any. By default managers allocate subnets and addresses. */
   ipam: recordOf({ driver: z.string(), options: mapOf(z.string()) }).optional(),
   internal: z.boolean(),
   subnets: arrayOf(ClusterSubnet),
   options: mapOf(z.string()),
   labels: mapOf(z.string()),
-  /** Time of creation, in ms since 1970. */
+  /** Creation time, in Unix ms. */
   created: z.number(),
-  /** How often the managers have called back the nodes' spare addresses. Each time, the nodes give theirs back. */
+  /** Recall counter. Nodes release their spare addresses whenever it changes. */
   recalls: z.number(),
 });
 export type ClusterNetwork = z.infer<typeof ClusterNetwork>;
 
-/** weft's own drivers of the cluster's networks. All others are plugins or modules, which may take long to answer. */
+/** Built-in cluster network drivers. Any other is a plugin or module and may be slow to respond. */
 export const ownDrivers: readonly string[] = ["overlay", "macvlan", "ipvlan"];
 
-/** The cluster's networks by their ids. */
+/** Cluster networks, keyed by ID. */
 export const networkTable = new ClusterTable({
   name: "overlays",
   schema: ClusterNetwork,
   audience: "all nodes",
 });
 
-/** Networks that were removed by force, or while nodes exposed them. Their subnets and VNIs stay taken until the nodes that may use them have let go. */
+/**
+ * Networks that were force-removed, or removed while exposed on a node. Their subnets and VNIs stay reserved
+ * until every node has released them.
+ */
 export const retiredTable = new ClusterTable({
   name: "retired-overlays",
   schema: ClusterNetwork,
   audience: "all nodes",
 });
 
-/** Returns a network of the cluster. Throws NETWORK_NOT_FOUND. */
+/** Looks up a cluster network by ID. Throws NETWORK_NOT_FOUND. */
 export function networkIn(reader: StoreReader, id: string): ClusterNetwork {
   const network = isId(id) ? networkTable.get(reader, id) : undefined;
   if (network === undefined) throw new WeftError("NETWORK_NOT_FOUND", `network ${id} not found`);
   return network;
 }
 
-/** Returns a network's subnets as drivers see them. */
+/** Converts a network's subnets to driver pools. */
 export function poolsOf({ subnets }: Pick<ClusterNetwork, "subnets">) {
   return subnets.map(({ family, subnet, gateway, reserved, addressSpace = globalAddressSpace }) => {
     // A router's link-local address is outside the subnet.
@@ -219,7 +221,7 @@ export function poolsOf({ subnets }: Pick<ClusterNetwork, "subnets">) {
   });
 }
 
-/** A node that has taken another's name gets its id behind it, so that nobody mistakes its answers and its tasks for the other's. */
+/** Returns the hostname, suffixed with the node ID if it collides with another node's. */
 export function uniqueNameOf({ id, hostname, isNamesake }: NodeRecord): string {
   return isNamesake ? `${hostname}.${shortId(id)}` : hostname;
 }

@@ -1,8 +1,8 @@
 import { type Clock, isWeftError } from "../../core/index.ts";
 
-/** Pause between two lines, in ms. */
+/** Minimum interval between log lines. */
 const pauseMs = 1000;
-/** How many refusals to remember. */
+/** Number of rejections remembered for deduplication. */
 const mostKnown = 1000;
 
 /** The part of a pino logger that {@link RefusalLog} uses. */
@@ -11,8 +11,8 @@ export interface WarningLog {
 }
 
 /**
- * Logs which machines a manager refuses. A removed node tries again for ever, so a line is not repeated. Logs at most one
- * line a second, because a stranger with many addresses could fill the disk otherwise.
+ * Logs rejected clients. Entries are deduplicated because a removed node retries forever, and limited to one
+ * per second so that an attacker with many addresses cannot fill the disk.
  */
 export class RefusalLog {
   readonly #log: WarningLog;
@@ -25,7 +25,7 @@ export class RefusalLog {
     this.#clock = clock;
   }
 
-  /** Logs an error that a machine got. Ignores defects of weft, which are logged elsewhere. */
+  /** Logs an error returned to a client. Unexpected errors are logged elsewhere and ignored here. */
   add(address: string | undefined, error: unknown): void {
     if (!isWeftError(error)) return;
     const refusal = `${address} ${error.code}`;

@@ -5,16 +5,17 @@ import { freeAll, holdersOf, onlyExposes } from "./addresses.ts";
 import { answers, statusOf } from "./node-status.ts";
 import { type NodeRecord, networkIn, networkTable, nodeTable, retiredTable } from "./records.ts";
 
-/** How long the nodes may take to give back their addresses, how often they are asked, and how often the manager looks, in ms. */
+/** How long nodes have to release their addresses, and the recall and polling intervals. */
 const returnOfAddressesMs = 3000;
 const recallEveryMs = 500;
 const checkAddressesEveryMs = 20;
 
 /**
- * Removes a network. No container can start without an address from the manager, and a node gives its addresses back only
- * while it has no endpoint. So a network is unused exactly when no node has an address of it, whatever gossip says and whatever
- * starts meanwhile. A node that only exposes the network is no obstacle, nor with `force` is a node that does not answer. The
- * subnets stay taken until these nodes have let go. Throws NETWORK_NOT_FOUND and NETWORK_HAS_ENDPOINTS.
+ * Removes a network. A container cannot start without an address from the manager, and a node releases all of
+ * its addresses only when it has no endpoints. A network is therefore unused exactly when no node holds an
+ * address in it, regardless of gossip or concurrent starts. Nodes that only expose the network don't block
+ * removal, nor do unreachable nodes with `force`, but the subnets stay reserved until they release them.
+ * Throws NETWORK_NOT_FOUND or NETWORK_HAS_ENDPOINTS.
  */
 export async function removeNetwork(
   { store, clock }: ManagerParts,
@@ -45,18 +46,18 @@ export async function removeNetwork(
     )
       await clock.sleep(checkAddressesEveryMs);
   }
-  // The next command may create the network again, with the same subnets.
+  // Wait for the subnets to be freed, in case the user recreates the network right away.
   const pace = { withinMs: returnOfAddressesMs, everyMs: checkAddressesEveryMs };
   await waitUntil(clock, pace, () => answering(store).length === 0);
 }
 
-/** Asks all nodes to give back the addresses of a network that they do not use. Throws NETWORK_NOT_FOUND. */
+/** Asks all nodes to release their spare addresses in a network. Throws NETWORK_NOT_FOUND. */
 export function recallAddresses(transaction: Transaction, id: string): void {
   const network = networkIn(transaction, id);
   networkTable.put(transaction, id, { ...network, recalls: network.recalls + 1 });
 }
 
-/** Records that a node has nothing left of removed networks. After the last such node, their subnets are free. */
+/** Records that a node has torn down removed networks. Subnets are freed once all nodes have. */
 export function releaseRetired(transaction: Transaction, node: Id, networks: readonly Id[]): void {
   for (const id of networks) {
     if (!retiredTable.has(transaction, id)) continue;

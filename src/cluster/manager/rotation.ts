@@ -17,22 +17,22 @@ import { hasOtherIssuer, homesOf, issuerOfKey, type TwoAddresses, twoAddressesOf
 import { reportedBy } from "./node-status.ts";
 import { type NodeRecord, nodeTable } from "./records.ts";
 
-/** How long the nodes use a key, in ms. */
+/** Interval between automatic key rotations, in ms. */
 const keyLifetime = 12 * 3_600_000;
-/** The shortest time between two changes of the keys, in ms. Packets that are on their way still arrive. */
+/** Minimum delay between rotation steps, in ms, so that in-flight packets are still accepted. */
 const keyPause = 3000;
-/** How long a manager waits until a node that answers follows a change of the keys, in ms. */
+/** How long to wait for a live node to apply a rotation step, in ms. */
 const keyPatience = 3_600_000;
-/** How long a manager waits for such a node while somebody outside the cluster may know the keys, in ms. */
+/** The shorter wait used when the keys may be known outside the cluster, in ms. */
 const urgentKeyPatience = 20_000;
 
-/** A node that holds up a replacement of the CA. Without `addresses`, it has not followed the last step yet. */
+/** A node blocking CA rotation. If `addresses` is unset, it has yet to apply the last step. */
 export interface AwaitedNode {
   readonly node: NodeRecord;
   readonly addresses: TwoAddresses | undefined;
 }
 
-/** Replaces the cluster's keys and its CA. It takes one step at a time, so that any two nodes still understand each other. */
+/** Rotates the cluster keys and CA one step at a time, so that nodes can always communicate. */
 export class Rotation {
   readonly #store: Store;
   readonly #clock: Clock;
@@ -44,7 +44,7 @@ export class Rotation {
     this.#random = random;
   }
 
-  /** Returns the keys of the cluster, and the nodes that do not follow their last change. */
+  /** Returns the cluster keyring and the nodes that have not applied its latest revision. */
   keys(): { readonly keyring: Keyring<string>; readonly lagging: readonly NodeRecord[] } {
     const { keyring } = fabricIn(this.#store);
     return {
@@ -56,8 +56,9 @@ export class Rotation {
   }
 
   /**
-   * Does the next step of a replacement of the keys, if all nodes that answer have followed the last one. Begins a new
-   * replacement when the keys are old, when a removed node knows them, or with `isAsked`. Throws KEY_ROTATION_IN_PROGRESS if `isAsked` is set during a replacement.
+   * Advances key rotation once all live nodes have applied the previous step. Starts a rotation if the keys
+   * are old, a removed node knows them, or `isAsked` is set. Throws KEY_ROTATION_IN_PROGRESS if `isAsked` is set while a
+   * rotation is in progress.
    */
   async turnKeys(isAlive: (node: Id) => boolean, isAsked = false): Promise<void> {
     const { keyring, lagging } = this.keys();
@@ -77,7 +78,7 @@ export class Rotation {
     if (!isDue) return;
     await this.#store.transact((transaction) => {
       const fabric = fabricIn(transaction);
-      if (fabric.keyring.revision !== keyring.revision) return; // another manager was faster
+      if (fabric.keyring.revision !== keyring.revision) return; // another manager won
       fabricTable.put(transaction, settingsKey, {
         ...fabric,
         keyring: rotated(keyring, newSecret(this.#random), now),
@@ -92,12 +93,12 @@ export class Rotation {
     });
   }
 
-  /** Returns the nodes that do not trust a new CA yet, or have no certificate from it. None if no CA is being replaced. */
+  /** During CA rotation, returns nodes that don't yet trust or have a certificate from the new CA. */
   nodesWithOldCa(reader: StoreReader = this.#store): readonly NodeRecord[] {
     const { cas } = clusterIn(reader);
     if (isSettled(cas)) return [];
     const issuer = keyOf(cas.keys[0].certificate);
-    // A thief can send heartbeats in a node's name, so the managers' own record of the certificate has to agree.
+    // Heartbeats can be forged with a stolen key, so also check the recorded certificate issuer.
     return nodeTable
       .list(reader)
       .filter(
@@ -107,16 +108,17 @@ export class Rotation {
       );
   }
 
-  /** Returns a node's two addresses if a replacement of the CA waits until a user confirms one. */
+  /** Returns a node's two conflicting addresses if CA rotation needs a user to confirm one. */
   addressesToConfirm(node: Id, reader: StoreReader = this.#store): TwoAddresses | undefined {
     const { cas } = clusterIn(reader);
     if (isSettled(cas)) return undefined;
-    // If a thief has renewed the certificate, the node does not hear of the new CA. To take its identity back, it needs managers that
-    // still use the old CA. Otherwise only the last step waits, so that the node's new certificate ends the stolen one at once.
+    // If an attacker renewed the certificate, the real node won't learn of the new CA and can only reclaim
+    // its identity while managers still use the old one. In other cases block only the last step, so that the
+    // node's new certificate supersedes the stolen one immediately.
     return dropsNext(cas) || homesOf(reader, node).length > 1 ? twoAddressesOf(reader, node) : undefined;
   }
 
-  /** Returns the nodes for which the next step of a replacement of the CA waits. Undefined if no CA is being replaced. */
+  /** Returns the nodes blocking the next CA rotation step, or undefined if none is in progress. */
   awaitedNodes(reader: StoreReader = this.#store): readonly AwaitedNode[] | undefined {
     if (isSettled(clusterIn(reader).cas)) return undefined;
     const behind = new Set(this.nodesWithOldCa(reader).map(({ id }) => id));
@@ -127,8 +129,9 @@ export class Rotation {
   }
 
   /**
-   * Does the next step of a replacement of the CA, if all nodes have followed the last one, or begins one with `isAsked`. The
-   * join tokens change with the CA, and the cluster's keys after it. Throws KEY_ROTATION_IN_PROGRESS if `isAsked` is set during a replacement.
+   * Advances CA rotation once all nodes have applied the previous step, or starts one if `isAsked`. Join
+   * tokens rotate with the CA, and the cluster keys afterward. Throws KEY_ROTATION_IN_PROGRESS if `isAsked` is set while
+   * a rotation is in progress.
    */
   async turnCa(isAsked = false): Promise<void> {
     const { id, cas } = clusterIn(this.#store);
@@ -146,8 +149,8 @@ export class Rotation {
     const added = settled ? await createCa(id, this.#clock) : cas.keys[0];
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
-      if (cluster.cas.revision !== cas.revision) return; // another manager was faster
-      if (this.awaitedNodes(transaction)?.length) return; // a renewal has come in between
+      if (cluster.cas.revision !== cas.revision) return; // another manager won
+      if (this.awaitedNodes(transaction)?.length) return; // raced with a renewal
       const next = rotated(cas, added, this.#clock.now());
       const isNew = next.keys[0] !== cas.keys[0];
       const fabric = fabricIn(transaction);
@@ -163,8 +166,9 @@ export class Rotation {
 }
 
 /**
- * Returns what counts of a heartbeat that came with this key of a node. Only a certificate of the new CA can let the old CA go. A node
- * says so after it has restated its addresses, so nothing that a thief has written in its name outlives the old CA.
+ * Caps a heartbeat's CA revision unless `key` was certified by the new CA, since only such a key may approve
+ * dropping the old one. Nodes resend their addresses before approving, so nothing written with a stolen key
+ * outlives the old CA.
  */
 export function believedHeartbeat(
   reader: StoreReader,
@@ -178,7 +182,7 @@ export function believedHeartbeat(
   return { ...heartbeat, CasRevision: Math.min(heartbeat.CasRevision, cas.revision - 1) };
 }
 
-/** Returns a new join token for each role. A token pins the CA that signs, and says what a host needs to join. */
+/** Creates a join token per role. A token pins the signing CA and carries the join settings. */
 export function newTokens(
   { keys: [ca] }: Keyring<CertificateAuthority>,
   { dataPort, wireguardSubnet }: Pick<FabricRecord, "dataPort" | "wireguardSubnet">,
@@ -188,7 +192,7 @@ export function newTokens(
   return { manager: token(), worker: token() };
 }
 
-/** Returns the CAs without their private keys, as all nodes may have them. */
+/** Strips the private keys from the CA keyring so that it can be shared with all nodes. */
 export function certificatesOf(cas: Keyring<CertificateAuthority>): Keyring<string> {
   const [first, ...others] = cas.keys;
   return { ...cas, keys: [first.certificate, ...others.map(({ certificate }) => certificate)] };

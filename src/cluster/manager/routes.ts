@@ -22,15 +22,15 @@ function route<Body = undefined, Answer = void>(definition: ManagerRoute<NodeSes
   return definition;
 }
 
-/** The path of the stream of records. */
+/** URL path of the record stream. */
 export const recordsPath = "/v1/records";
 
-/** The path at which a node opens the connection that a manager has asked for. */
+/** URL path a node connects to when a manager asks it to dial back. */
 export const dialBackPath = "/v1/dial-backs/{reference}";
 
-/** What managers answer to the nodes of the cluster. Features add their own routes. */
+/** The RPCs that managers serve to nodes. Features add their own. */
 export const managerRoutes = {
-  /** Lets a node join the cluster. The join token comes in a header. */
+  /** Joins a node to the cluster. The join token is passed in a header. */
   join: route({
     method: "POST",
     path: "/v1/join",
@@ -48,7 +48,7 @@ export const managerRoutes = {
     answer: Renewed,
     run: (session, { SigningRequest }) => session.renew(SigningRequest),
   }),
-  /** Returns a certificate for the etcd of a node that is a manager. */
+  /** Issues a certificate for a manager's etcd member. */
   certifyEtcd: route({
     method: "POST",
     path: "/v1/etcd/certificate",
@@ -57,7 +57,7 @@ export const managerRoutes = {
     answer: Renewed,
     run: (session, { SigningRequest }) => session.certifyEtcd(SigningRequest),
   }),
-  /** Takes a new manager's word on how far its etcd is. */
+  /** Records a new manager's etcd replication progress. */
   copyProgress: route({
     method: "POST",
     path: "/v1/etcd/progress",
@@ -66,21 +66,21 @@ export const managerRoutes = {
     body: CopyProgress,
     run: (session, { Revision }) => session.copyProgress(Revision),
   }),
-  /** Says how this manager is. */
+  /** Reports whether this manager has quorum and when the cluster was last restored. */
   status: route({
     method: "GET",
     path: "/v1/status",
     answer: ManagerStatus,
     run: (session) => session.status(),
   }),
-  /** Records what the node says about itself. */
+  /** Updates the caller's node info. */
   update: route({
     method: "POST",
     path: "/v1/node",
     body: NodeFacts,
     run: (session, facts) => session.update(facts),
   }),
-  /** Records a node's heartbeat, with its applied revisions and its hindrance. */
+  /** Records a heartbeat, including the node's applied revisions and not-ready reason. */
   heartbeat: route({
     method: "POST",
     path: "/v1/heartbeat",
@@ -90,7 +90,7 @@ export const managerRoutes = {
     bodyBytes: 8192,
     run: (session, heartbeat) => session.heartbeat(heartbeat),
   }),
-  /** Records that the node's daemon ends in order. It takes the connection of the heartbeats, which is open already. */
+  /** Records a graceful daemon shutdown. Reuses the open heartbeat connection. */
   goodbye: route({
     method: "POST",
     path: "/v1/goodbye",
@@ -99,7 +99,7 @@ export const managerRoutes = {
     bodyBytes: 2 * goodbyeBytes,
     run: (session, goodbye) => session.goodbye(goodbye),
   }),
-  /** Tells another manager whose heartbeats come here. */
+  /** Tells another manager when each node was last seen. */
   heard: route({
     method: "GET",
     path: "/v1/heard",
@@ -108,7 +108,7 @@ export const managerRoutes = {
     answer: HeardNodes,
     run: (session) => session.heard(),
   }),
-  /** Takes a part of the node's answer to a question of this manager. */
+  /** Receives one batch of a node's response to an RPC from this manager. */
   answer: route({
     method: "POST",
     path: "/v1/answers",
@@ -124,7 +124,7 @@ export const managerRoutes = {
     body: LeaveRequest,
     run: (session, { Force }) => session.leave(Force),
   }),
-  /** Gives the node addresses of a network. */
+  /** Allocates addresses in a network to the node. */
   assignAddresses: route({
     method: "POST",
     path: "/v1/networks/{reference}/addresses",
@@ -133,13 +133,13 @@ export const managerRoutes = {
     answer: Addresses,
     run: (session, request, network) => session.assignAddresses(network, request),
   }),
-  /** Lets the node get the records of a network, although it has no address there. */
+  /** Subscribes the node to a network in which it holds no address. */
   subscribe: route({
     method: "POST",
     path: "/v1/networks/{reference}/subscription",
     admit: (session, head) => session.admitNode(head, { tokens: 2 }),
     run: (session, _, network) => session.subscribe(network),
   }),
-  /** Says that this manager's records have all addresses of the node. */
+  /** Signals that the node has finished reporting its addresses to this manager. */
   addressesTold: route({ method: "POST", path: "/v1/addresses", run: (session) => session.addressesTold() }),
 };

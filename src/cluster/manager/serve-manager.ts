@@ -19,7 +19,7 @@ import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
 import type { WarningLog } from "./refusal-log.ts";
 import { dialBackPath, managerRoutes, recordsPath } from "./routes.ts";
 
-/** Returns the routes of a manager's server: the cluster's own, and those of its features. */
+/** Returns the manager's built-in routes plus those added by features. */
 export function serverRoutes(features: readonly ClusterFeature[]): readonly AnyRoute<NodeSession>[] {
   const ofFeatures = features
     .flatMap(({ routes = [] }) => routes)
@@ -77,14 +77,13 @@ const dialBackRoute: AnyRoute<NodeSession> = {
   run: (session, { reference }) => session.dialBack(reference),
 };
 
-/** Limits for all nodes and strangers together; see ConnectionLimits for those of each. */
+/** Server-wide limits. See ConnectionLimits for per-client limits. */
 const limits = {
   bodyBytes: 131_072,
-  idleMs: 60_000, // a large cluster may have long pauses between two heartbeats, and a handshake costs as much as 30 of them
+  idleMs: 60_000, // heartbeats can be far apart in a large cluster, and a handshake costs as much as 30
   connections: 140_000, // each node keeps two open
 };
 
-/** The input of {@link serveManager}. */
 export interface ManagerServerOptions {
   readonly manager: Manager;
   /** The manager's own certificate and key. */
@@ -95,15 +94,15 @@ export interface ManagerServerOptions {
   readonly port: number;
   readonly log: HttpLog & WarningLog;
   readonly clock?: Clock;
-  /** Returns a signal that fires when the manager has no quorum. Default: it never fires. */
+  /** Returns a signal that aborts when the manager loses quorum. By default it never aborts. */
   readonly quorum?: () => AbortSignal;
-  /** Default: the protocol's. */
+  /** Timeout for unresponsive connections. Defaults to the protocol's value. */
   readonly silenceMs?: number;
 }
 
 /**
- * Answers the nodes of the cluster over mutual TLS. When the manager has renewed its certificate, setTls() takes the new
- * {@link serverTls}. Throws INVALID_ADDRESS, and the errors of listenForNodes().
+ * Serves the manager API over mutual TLS. After a certificate renewal, pass the new {@link serverTls} options
+ * to setTls(). Throws INVALID_ADDRESS or any error from listenForNodes().
  */
 export function serveManager(options: ManagerServerOptions): Promise<TlsServer> {
   const {
@@ -129,7 +128,7 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
     sessionOf: (connection) =>
       new NodeSession(parts, {
         source: sourceOf(connection),
-        peer: (ca) => peerOf(connection as TLSSocket, ca, clock), // the server has TLS
+        peer: (ca) => peerOf(connection as TLSSocket, ca, clock), // always TLS here
         onAdmitted: (holder) => connections.admit(connection, holder),
       }),
     listen: (server) => listenForNodes(server, parseAddress(host), port, silenceMs),
@@ -138,7 +137,7 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
     handshake: handshakeLimits,
     log: {
       debug: (fields, message) => log.debug(fields, message),
-      // A node that has used up its quota, or a manager without a quorum, would fill the log with the same error.
+      // Skip quota and quorum errors, which would flood the log.
       error: (fields, message) => {
         if (!isWeftError(fields.err) || fields.err.kind !== "Unavailable") log.error(fields, message);
       },

@@ -1,5 +1,6 @@
-// A single-use join token is stored under an HMAC keyed with the reusable token of its role. The store therefore holds
-// no usable copy, and rotating the reusable token, directly or with the CA, revokes the role's single-use tokens too.
+// A single-use join token is stored under an HMAC keyed with the reusable token of its role. The store
+// therefore holds no usable copy, and rotating the reusable token, directly or with the CA, revokes the
+// role's single-use tokens too.
 
 import { createHmac } from "node:crypto";
 import { z } from "zod";
@@ -10,14 +11,14 @@ import { Role } from "../identity/index.ts";
 
 import { clusterIn } from "./cluster-records.ts";
 
-/** Unused tokens by {@link tokenKey}. `expires` is in ms since 1970.  */
+/** Unused tokens, keyed by {@link tokenKey}. `expires` is in Unix ms. */
 export const singleUseTokenTable = new ClusterTable({
   name: "single-use-tokens",
   schema: recordOf({ expires: z.number() }),
   audience: "managers",
 });
 
-/** Returns the key of a token's record. */
+/** Returns the store key for a token. */
 export function tokenKey(reader: StoreReader, role: Role, token: string): string {
   return createHmac("sha256", clusterIn(reader).tokens[role]).update(token).digest("hex");
 }

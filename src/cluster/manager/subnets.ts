@@ -50,39 +50,39 @@ import {
   retiredTable,
 } from "./records.ts";
 
-/** A user's request for a network of the whole cluster. */
+/** A request to create a cluster-scoped network. */
 export interface ClusterNetworkRequest extends Pick<ClusterNetwork, "configFrom" | "ipam"> {
   readonly name: string;
   /** Default: overlay. */
   readonly driver?: string;
-  /** The families in which the driver needs a gateway even if the user names none. */
+  /** Address families for which the driver needs a gateway even if the user specifies none. */
   readonly gateways?: readonly Family[];
-  /** Whether the leader has to let the driver allocate the network. */
+  /** Whether the leader must call the driver to allocate the network. */
   readonly asksDriver?: boolean;
   readonly ipv6: boolean;
   readonly internal: boolean;
   readonly subnets: readonly SubnetConfig[];
   readonly options: Readonly<Record<string, string>>;
   readonly labels: Readonly<Record<string, string>>;
-  /** Machines that an automatic subnet must not hide, and that no node knows of yet. */
+  /** Host addresses, not yet known to any node, that an automatic subnet must not shadow. */
   readonly machines?: readonly IpAddress[];
 }
 
-/** What subnets are chosen from. */
+/** Inputs to automatic subnet allocation. */
 export interface SubnetSource {
-  /** The cluster's id. The cluster's IPv6 subnets are derived from it. */
+  /** The cluster ID, from which IPv6 subnets are derived. */
   readonly cluster: Id;
-  /** The blocks for new networks. Default: Docker's, 10.0.0.0/8 in subnets of /24. */
+  /** Address pools for new networks. Defaults to Docker's: 10.0.0.0/8 split into /24s. */
   readonly pools: readonly AddressPoolConfig[];
 }
 
 /**
- * The VNIs at which weft begins to look for a free one. Docker's swarm counts from 4096 (moby: daemon/libnetwork/drivers/overlay/ovmanager),
- * and one host can have each VNI only once for a UDP port.
+ * Range of starting points for VNI allocation. It stays clear of Docker Swarm, which counts up from 4096
+ * (moby: daemon/libnetwork/drivers/overlay/ovmanager), because a VNI must be unique per host and UDP port.
  */
 const startVnis = { first: 0x80_0000, count: 0x70_0000 } as const;
 
-/** Records a new network with the cluster's address pools; see {@link createNetwork}. */
+/** Creates a network from the cluster's address pools; see {@link createNetwork}. */
 export function addNetwork(
   transaction: Transaction,
   { clock, random }: Pick<ManagerParts, "clock" | "random">,
@@ -93,9 +93,9 @@ export function addNetwork(
 }
 
 /**
- * Records a new network with a VNI and subnets that no other network of the cluster has. A network that needs plugins is only a
- * draft then. Throws INVALID_NAME, NETWORK_EXISTS, INVALID_IPAM_CONFIG, UNKNOWN_OPTION, INVALID_OPTION, POOL_OVERLAP and
- * POOLS_EXHAUSTED; the transaction then writes nothing.
+ * Creates a network record with a unique VNI and subnets. A network that needs plugins starts as a draft.
+ * Throws INVALID_NAME, NETWORK_EXISTS, INVALID_IPAM_CONFIG, UNKNOWN_OPTION, INVALID_OPTION, POOL_OVERLAP or
+ * POOLS_EXHAUSTED, in which case nothing is written.
  */
 export function createNetwork(
   transaction: Transaction,
@@ -154,7 +154,7 @@ function networksAndDrafts(reader: StoreReader): readonly ClusterNetwork[] {
   return [...networkTable.list(reader), ...drafts];
 }
 
-/** Throws POOL_OVERLAP if a new network would have a subnet that the cluster uses. An IPAM plugin knows only its own pools. */
+/** Throws POOL_OVERLAP if a subnet is in use in the cluster, which an IPAM plugin cannot know. */
 export function refuseUsedSubnets(
   reader: StoreReader,
   { driver, ipam }: Pick<ClusterNetwork, "driver" | "ipam">,
@@ -174,8 +174,8 @@ export function refuseUsedSubnets(
 }
 
 /**
- * Returns why the way between the nodes is too narrow for a network, or undefined. This is no reason to refuse the network: otherwise
- * one worker could prevent it.
+ * Returns a warning if the cluster MTU is too small for a network. It is not an error, or a single worker
+ * could block network creation.
  */
 export function mtuProblemIn(
   reader: StoreReader,
@@ -186,7 +186,7 @@ export function mtuProblemIn(
   return nodes[0] && mtuProblem(network, { vtep: nodes[0].vtep, mtu: mtuBetween(nodes) });
 }
 
-/** Returns the VNI that the user chose, or a free one. Checks all options as the nodes' driver does. */
+/** Returns the user's VNI or a free one. Validates options the same way as the overlay driver. */
 function chooseVni(
   id: Id,
   { options, ipv6, internal }: ClusterNetworkRequest,
@@ -194,11 +194,11 @@ function chooseVni(
   nodes: readonly NodeRecord[],
 ): number {
   const taken = new Map(others.map((other) => [other.vni, other.name]));
-  // The id is random. So a network does not get the VNI of one that a restore has taken from the records, and that nodes still have.
+  // Start from the random ID, to avoid a VNI that was lost in a restore but is still used on nodes.
   let free = startVnis.first + (Number.parseInt(id.slice(0, 6), 16) % startVnis.count);
   while (taken.has(free)) free++;
   const complete = { [overlayOption.vni]: String(free), ...options };
-  const node = { vtep: nodes[0]?.vtep ?? parseAddress("0.0.0.0"), mtu: 65_535 }; // no worker's narrow path may prevent a network
+  const node = { vtep: nodes[0]?.vtep ?? parseAddress("0.0.0.0"), mtu: 65_535 }; // a worker's low MTU must not block creation
   checkOverlayOptions({ options: complete, ipv4: true, ipv6, internal }, node);
   checkOverlayMtu({ options: complete, ipv6 }, node);
   const vni = vniOf(complete);
@@ -207,7 +207,7 @@ function chooseVni(
   return vni;
 }
 
-/** The subnets are chosen from the records alone, so that no allocation is forgotten when another manager takes over. */
+/** Rebuilds the allocator from the store every time, so allocations survive manager failover. */
 function chooseSubnets(
   { gateways = [], machines = [] }: ClusterNetworkRequest,
   configs: readonly PoolConfig[],
@@ -246,7 +246,7 @@ function chooseSubnets(
   });
 }
 
-/** Returns the first address of a range that a machine can have, as a network on one host has for its gateway. */
+/** Returns the first usable address in a range: the default gateway, as on local networks. */
 function firstAddress(subnet: Prefix, range: Prefix, reserved: readonly IpAddress[]): IpAddress {
   const { family, first } = rangeOf(range);
   let value = first === rangeOf(subnet).first ? first + 1n : first;
@@ -280,14 +280,14 @@ function refuseSubnetOfNode(
   }
 }
 
-/** Returns how many addresses of a family a node's subnets have. */
+/** Counts the addresses of one family in a node's subnets. */
 function claimOf({ subnets }: NodeRecord, family: Family): number {
   return subnets
     .map(rangeOf)
     .reduce((sum, range) => sum + (range.family === family ? Number(range.last - range.first) : 0), 0);
 }
 
-/** The largest claims of a worker that count against a subnet that a user chooses: a /11, and a /44. */
+/** Workers that claim more than a /11 or /44 are ignored when checking user-specified subnets. */
 const largestClaim = { 4: 2 ** 21, 6: 2 ** 84 } as const;
 
 function refuseRetired(configs: readonly PoolConfig[], retired: readonly ClusterNetwork[]): void {

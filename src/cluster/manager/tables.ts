@@ -18,7 +18,7 @@ const ownTables: readonly AnyTable[] = [
   ...[broadcastTable, questionTable],
 ];
 
-/** Returns the tables of the cluster and of its features. Throws INTERNAL if two have the same name. */
+/** Returns the built-in tables plus those of `features`. Throws INTERNAL on a duplicate name. */
 export function tablesWith(
   features: readonly { readonly tables: readonly AnyTable[] }[],
 ): readonly AnyTable[] {

@@ -1,6 +1,6 @@
 /**
- * Spreads work over the turns of the event loop. A change may wake the streams of thousands of nodes at once, and heartbeats must not wait
- * for all of them. The budget is a count, not a time, so that runs are repeatable.
+ * Spreads work across event-loop iterations. One change can wake thousands of streams, which must not delay
+ * heartbeats. The budget counts work units rather than time to keep runs deterministic.
  */
 export class TurnBudget {
   readonly #perTurn: number;
@@ -12,7 +12,7 @@ export class TurnBudget {
     this.#perTurn = perTurn;
   }
 
-  /** Runs `work` at once if this turn has budget left, and otherwise after the work that has waited longer. `work` says what it spends. */
+  /** Runs `work` now if budget remains, or queues it (FIFO). `work` reports its cost via `spend`. */
   run<T>(work: (spend: (amount: number) => void) => T): Promise<T> {
     return new Promise((resolve, reject) => {
       this.#waiting.push(() => {

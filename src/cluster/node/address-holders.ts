@@ -2,15 +2,15 @@ import type { Id, IpAddress } from "../../core/index.ts";
 import type { AssignedAddresses } from "../manager/addresses.ts";
 
 /**
- * Which holder has which address of the cluster's networks, as the managers' records say. A node keeps this only in memory:
- * it changes with every few containers anywhere, and the node can do without it.
+ * A node's index of who holds each cluster network address, built from the managers' records. Kept in memory
+ * only, because it changes often and the node can work without it.
  */
 export class AddressHolders {
   readonly #entries = new Map<string, AssignedAddresses>();
-  /** The holders by network and address. */
+  /** Keyed by network and address. */
   readonly #holders = new Map<string, Id>();
 
-  /** Takes a changed record of assignedTable. Undefined deletes it. */
+  /** Applies a change to an `assignedTable` record. An undefined entry deletes it. */
   take(key: string, entry: AssignedAddresses | undefined): void {
     const former = this.#entries.get(key);
     for (const address of former?.addresses ?? [])
@@ -22,7 +22,7 @@ export class AddressHolders {
     for (const address of entry.addresses) this.#holders.set(`${entry.network} ${address}`, entry.holder);
   }
 
-  /** The records that have addresses, by their keys in the managers' store. */
+  /** Non-empty assignments, by their key in the manager store. */
   get entries(): ReadonlyMap<string, AssignedAddresses> {
     return this.#entries;
   }
@@ -36,14 +36,14 @@ export class AddressHolders {
     return this.#holders.get(`${network} ${address}`);
   }
 
-  /** Returns all addresses of a network that have a holder. */
+  /** Lists a network's assigned addresses with their holders. */
   of(network: Id): readonly { readonly holder: Id; readonly address: IpAddress }[] {
     return [...this.#entries.values()]
       .filter((entry) => entry.network === network)
       .flatMap(({ holder, addresses }) => addresses.map((address) => ({ holder, address })));
   }
 
-  /** Whether a node has addresses of a network. */
+  /** Whether a node holds any address in the network. */
   holds(node: Id, network: Id): boolean {
     return [...this.#entries.values()].some((entry) => entry.holder === node && entry.network === network);
   }

@@ -5,36 +5,35 @@ import type { ManagerCaller } from "../manager-route.ts";
 import { type NodeIpam, poolIdOf } from "./node-ipam.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** The parts of a node that {@link AddressKeeper} uses. */
 export interface AddressKeeperInit {
   readonly records: NodeRecords;
   readonly managers: ManagerCaller;
   readonly ipam: NodeIpam;
   readonly jobs: Jobs;
   readonly clock: Clock;
-  /** Whether the node's records are those that a manager has now. */
+  /** Whether the node's records are in sync with a manager. */
   readonly isFollowing: () => boolean;
-  /** Tells the managers which subnets this host uses. */
+  /** Sends node info, including the subnets this host uses, to the managers. */
   readonly tellFacts: () => Promise<void>;
 }
 
-/** How often a node compares its addresses with the managers' records, in ms. */
+/** How often a node compares its addresses with the managers' records. */
 const compareEveryMs = 5000;
-/** How long after the daemon's start a new endpoint waits for the first comparison, and how often it looks, in ms. */
+/** How long after startup new endpoints wait for the first comparison, and the poll interval. */
 const firstComparisonWithinMs = 2000;
 const checkEveryMs = 20;
 
 /**
- * Keeps the managers' records of this node's addresses true. They differ from the node's own after a backup or a snapshot has replaced
- * the store of either.
+ * Reconciles this node's addresses with the managers' records. They can diverge when either side's store is
+ * restored from a backup or snapshot.
  */
 export class AddressKeeper {
   readonly #init: AddressKeeperInit;
-  /** Fails with ADDRESS_IN_USE while this node and another holder use the same address. */
+  /** Fails with ADDRESS_IN_USE while one of this node's addresses is also used elsewhere. */
   readonly job: Job;
   #owesReport = false;
   #hasCompared = false;
-  /** In ms of the monotonic clock. */
+  /** Start time, in monotonic ms. */
   readonly #started: number;
 
   constructor(init: AddressKeeperInit) {
@@ -44,8 +43,8 @@ export class AddressKeeper {
   }
 
   /**
-   * Resolves when the node may use its spare addresses. Its store may be a snapshot, and another node may have got them since. The wait
-   * is short, because containers have to start without a manager too.
+   * Waits until spare addresses are safe to use: if the store was restored from a snapshot, they may now
+   * belong to another node. Times out quickly, so containers still start without a manager.
    */
   async untilCompared(): Promise<void> {
     const { clock } = this.#init;
@@ -53,12 +52,12 @@ export class AddressKeeper {
     if (withinMs > 0) await waitUntil(clock, { withinMs, everyMs: checkEveryMs }, () => this.#hasCompared);
   }
 
-  /** Compares the addresses until the jobs end. */
+  /** Starts the periodic address comparison. */
   run(): void {
     void this.job.repeat({ pauseMs: compareEveryMs, longestPauseMs: compareEveryMs }, () => this.#keep());
   }
 
-  /** Takes note of a manager's message. The first one of a stream may be from a manager that waits for this node's report. */
+  /** Schedules an address report on each new record stream, as the manager may be waiting for it. */
   onRecords({ isComplete }: { readonly isComplete: boolean }): void {
     this.#owesReport ||= isComplete;
     if (isComplete) this.job.wake();
@@ -73,8 +72,8 @@ export class AddressKeeper {
     this.#hasCompared = true;
     if (owesReport) {
       this.#owesReport = false;
-      await tellFacts().catch(() => {}); // the job for the facts tries again, and reports its failure
-      await managers.call(managerRoutes.addressesTold).catch(() => {}); // the manager waits only some seconds
+      await tellFacts().catch(() => {}); // the node info job retries and reports failures
+      await managers.call(managerRoutes.addressesTold).catch(() => {}); // the manager stops waiting soon anyway
     }
     if (duplicates.length > 0)
       throw new WeftError(
@@ -83,7 +82,7 @@ export class AddressKeeper {
       );
   }
 
-  /** Claims this node's addresses in a network, if the records lack one. Returns a sentence for each that another holder keeps. */
+  /** Reclaims any local addresses missing from the records. Returns a message per conflict. */
   async #claim({ id, name, subnets }: ClusterNetwork): Promise<readonly string[]> {
     const { records, ipam } = this.#init;
     const duplicates: string[] = [];
@@ -100,7 +99,7 @@ export class AddressKeeper {
     return duplicates;
   }
 
-  /** A holder that is no node belongs to a feature, and only managers know its name. */
+  /** Describes a holder. Other than nodes, holders are shown by ID; only managers know the name. */
   #placeOf(holder: Id | undefined): string {
     if (holder === undefined) return "elsewhere";
     const hostname = this.#init.records.node(holder)?.hostname;

@@ -6,12 +6,13 @@ import { seenTable } from "../wireguard/seen-table.ts";
 import { isManagerAway } from "./managers.ts";
 import type { QuorumParts } from "./quorum.ts";
 
-/** How long a new record may take from a manager to the other nodes, in ms. */
+/** Time allowed for a record to propagate from a manager to all nodes. */
 const newsWithinMs = 2000;
 
 /**
- * Tells all nodes of the new port of WireGuard in `facts`, while the former one works. A NAT lets in nothing from a port that its node does
- * not know. Throws NODE_IN_USE for a relay whose move could cut nodes off for good, and a manager's refusals.
+ * Announces a new WireGuard port while the old one still works, because a peer's NAT drops packets from ports
+ * it has not sent to. Throws NODE_IN_USE if moving a relay could permanently disconnect other nodes, or any
+ * error the manager returns.
  */
 export async function announcePort(parts: QuorumParts, facts: NodeFacts): Promise<void> {
   const { session, records, clock } = parts;
@@ -28,7 +29,7 @@ export async function announcePort(parts: QuorumParts, facts: NodeFacts): Promis
   await clock.sleep(newsWithinMs);
 }
 
-/** A node that returns can ask a manager for its new port outside the tunnel. It cannot ask a worker. */
+/** An offline node can later ask a manager for its new port outside the tunnel, but not a worker. */
 function refuseSilentNodes({ session, records }: QuorumParts): void {
   const { own, nodes } = records;
   const answers = (node: Id) => session.gossip?.isAlive(node) === true;

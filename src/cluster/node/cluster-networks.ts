@@ -8,18 +8,17 @@ import type { NodeOverlay } from "./node-overlay.ts";
 import { type NodeRecords, notInCluster } from "./node-records.ts";
 import type { Session } from "./session.ts";
 
-/** An endpoint of a cluster's network, with the host name of its node, and whether gossip hears the node. */
+/** An endpoint on a cluster network, with its node's hostname and gossip liveness. */
 export type NodeEndpoint = RemoteRecord & { readonly hostname: string; readonly isAlive: boolean };
 
-/** A network of the cluster that this host lacks, and why. */
+/** A cluster network that could not be created on this host. */
 export interface AbsentNetwork {
   readonly network: ClusterNetwork;
   readonly reason: string;
-  /** Whether the host only lacks the configuration network, the parent or the plugin. Not every node needs them. */
+  /** Whether only the config network, parent or plugin is missing, which not every node needs. */
   readonly isUnequipped: boolean;
 }
 
-/** The parts of a node that {@link ClusterNetworks} uses. */
 export interface ClusterNetworksInit {
   /** See ClusterNode. */
   readonly node: {
@@ -29,12 +28,12 @@ export interface ClusterNetworksInit {
     readonly isFollowing: boolean;
     isAlive(node: Id): boolean;
   };
-  /** Return undefined while this host takes no part in a cluster. */
+  /** Both return undefined while this host is not in a cluster. */
   readonly session: () => Session | undefined;
   readonly controller: () => Controller | undefined;
 }
 
-/** The operations on the networks of the whole cluster. */
+/** Operations on cluster-scoped networks. */
 export class ClusterNetworks {
   readonly #init: ClusterNetworksInit;
 
@@ -42,14 +41,15 @@ export class ClusterNetworks {
     this.#init = init;
   }
 
-  /** Whether this host takes part in a cluster. */
+  /** Whether this host is in a cluster. */
   get isJoined(): boolean {
     return this.#init.session() !== undefined;
   }
 
   /**
-   * Creates a network in the whole cluster. Resolves when it exists on this host, unless the host is not equipped for it. Throws
-   * NOT_A_MANAGER, and the errors of Manager.createNetwork() and Controller.createNetwork(); then the network exists nowhere.
+   * Creates a cluster network and waits until it exists locally, unless this host is missing a prerequisite.
+   * Throws NOT_A_MANAGER or any error from Manager.createNetwork() or Controller.createNetwork(), in which
+   * case the network is rolled back.
    */
   async create(
     request: ClusterNetworkRequest,
@@ -71,7 +71,7 @@ export class ClusterNetworks {
     throw problem;
   }
 
-  /** Removes a network from the whole cluster. Throws NOT_A_MANAGER, and the errors of Manager.removeNetwork(). */
+  /** Removes a cluster network. Throws NOT_A_MANAGER or any error from Manager.removeNetwork(). */
   async remove(id: Id, { force = false } = {}): Promise<void> {
     const session = this.#joined;
     await this.#init.node.manager.removeNetwork(id, { force });
@@ -80,7 +80,7 @@ export class ClusterNetworks {
     await session.update();
   }
 
-  /** Returns the record of a network. Undefined if the cluster has no such network. */
+  /** Looks up a cluster network by ID. */
   record(id: Id): ClusterNetwork | undefined {
     return this.#init.node.records.networks.find((network) => network.id === id);
   }
@@ -97,8 +97,8 @@ export class ClusterNetworks {
   }
 
   /**
-   * Resolves when this host matches its records. Throws the reason if it lacks one of the networks with these names. It waits for no
-   * plugin of other networks.
+   * Waits until this host has applied its records, and throws if a network in `names` could not be created.
+   * Does not wait for other networks' plugins.
    */
   async catchUp(names: readonly string[] = []): Promise<void> {
     const session = this.#joined;
@@ -110,7 +110,7 @@ export class ClusterNetworks {
     }
   }
 
-  /** Returns the endpoints of a network on all nodes that answer, with the nodes' host names. Throws MANAGER_UNREACHABLE. */
+  /** Lists a network's endpoints on all reachable nodes. Throws MANAGER_UNREACHABLE. */
   async endpoints(network: Id): Promise<readonly NodeEndpoint[]> {
     const { node, session } = this.#init;
     const all = await node.overlay.whileHearing(network, () => session()?.remotes.all(network) ?? []);

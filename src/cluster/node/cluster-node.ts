@@ -51,11 +51,10 @@ import { type JoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
 import { refuseSharedPort } from "./tunnel-ports.ts";
 
-/** The parts of a host that {@link ClusterNode} uses. */
 export interface ClusterNodeInit {
   /** The controller's store. */
   readonly store: Store;
-  /** The folder of the daemon's data. */
+  /** The daemon's data directory. */
   readonly root: string;
   readonly facts: HostFacts;
   readonly clock: Clock;
@@ -63,31 +62,31 @@ export interface ClusterNodeInit {
   readonly log: NodeLog;
   readonly jobs: Jobs;
   readonly features: readonly ClusterFeature[];
-  /** Default: the machine's own. */
+  /** Defaults to the real host network. */
   readonly network?: NodeNetwork;
 }
 
-/** What the user chose for a new cluster. */
+/** User options for creating a cluster. */
 export type InitOptions = ClusterOptions & HostAddresses;
 
 /**
- * This host as a node of a cluster, or as a host that can become one. It connects the controller with the cluster.
- * Everything it needs is in the host's store, so the host goes on without a manager, and after a restart.
+ * This host's cluster membership, whether or not it has joined yet. Connects the network controller to the
+ * cluster. State is persisted locally, so the host keeps working without a manager and across restarts.
  */
 export class ClusterNode {
   readonly #init: ClusterNodeInit;
   readonly #records: NodeRecords;
   readonly #dropped: DroppedEntries;
   readonly #etcd: EtcdProcess;
-  /** What the controller needs for overlay networks. */
+  /** Overlay network support for the controller. */
   readonly overlay: NodeOverlay;
   readonly networks: ClusterNetworks;
   readonly wireguard: WireguardPeers;
-  /** How this host asks other nodes, and answers the managers. */
+  /** Sends RPCs to other nodes and serves RPCs from managers. */
   readonly questions: Questions;
   #controller: Controller | undefined;
   #session: Session | undefined;
-  /** Resolves when {@link start} no longer erases records. */
+  /** Resolves once {@link start} has finished erasing leftover records. */
   #erased: Promise<unknown> | undefined;
 
   constructor(init: ClusterNodeInit) {
@@ -129,7 +128,7 @@ export class ClusterNode {
     });
   }
 
-  /** Undefined if this host is in no cluster. */
+  /** Undefined if this host is not in a cluster. */
   get member(): MemberRecord | undefined {
     return this.#records.member;
   }
@@ -138,11 +137,11 @@ export class ClusterNode {
     return this.#records;
   }
 
-  /** Takes part in the cluster, if this host is a node. */
+  /** Starts the cluster session if this host has joined a cluster. */
   start(controller: Controller): void {
     this.#controller = controller;
     if (this.member === undefined) {
-      // A killed restore may have left records, and they have secrets.
+      // An interrupted restore may have left behind records that contain secrets.
       this.#erased = this.#init.jobs
         .add("records of no cluster")
         .attempt(() => eraseOwnStores(this.#init.store));
@@ -163,15 +162,15 @@ export class ClusterNode {
   }
 
   /**
-   * Creates a cluster with this host as its first manager and first node. Throws IN_CLUSTER, INVALID_OPTION, PORT_IN_USE, and the
-   * kernel's errors if the manager cannot listen; then there is no cluster.
+   * Creates a cluster with this host as its first manager. Throws IN_CLUSTER, INVALID_OPTION, PORT_IN_USE, or
+   * a kernel error if the manager cannot listen. Rolls back on failure.
    */
   async create(options: InitOptions): Promise<MemberRecord> {
     if (this.member !== undefined) throw inCluster();
     refuseSharedPort(options.dataPort, options.gossipPort);
     const { clock, random, features } = this.#init;
     const manager = new Manager(ownStores(this.#init.store, undefined).used, clock, random, features);
-    await this.#forgetCluster(); // a crash may have left a part of one
+    await this.#forgetCluster(); // a crash may have left partial state
     try {
       await manager.create(options);
       return await this.#become(await firstManager(this.#host, manager, options, "manager"));
@@ -182,8 +181,9 @@ export class ClusterNode {
   }
 
   /**
-   * Makes this host the only manager of the cluster in a backup. Its containers go on. Throws CLUSTER_IN_USE while several managers
-   * have a quorum, and the errors of {@link restoredManager}; then nothing has changed.
+   * Restores a cluster from a backup with this host as the only manager. Containers keep running. Throws
+   * CLUSTER_IN_USE if a multi-manager cluster still has quorum, or any error from {@link restoredManager}; in
+   * both cases nothing is changed.
    */
   async restore(backup: Uint8Array, addresses: HostAddresses): Promise<MemberRecord> {
     if (this.#hasOtherManagers) {
@@ -202,11 +202,11 @@ export class ClusterNode {
       const { spare } = ownStores(this.#init.store, this.member);
       await deleteInPieces(spare);
       await writeInPieces(spare, entries);
-      await this.#records.replace(member, copies); // a kill before this line leaves the host as it was
+      await this.#records.replace(member, copies); // the commit point of the restore
       if (isNew) return await this.#become(member);
     } finally {
       if ((!isNew || this.member === undefined) && this.#controller !== undefined)
-        this.start(this.#controller); // it erases the spare records
+        this.start(this.#controller); // erases the spare store
     }
     await this.#joined.update();
     for (const network of this.#records.networks) await this.overlay.recall(network);
@@ -214,8 +214,8 @@ export class ClusterNode {
   }
 
   /**
-   * Lets this host join a cluster, or lets a node find its own cluster again at another address. Throws IN_CLUSTER,
-   * and the errors of {@link prepareHost} and of joinCluster().
+   * Joins a cluster, or reconnects to the current one at a new address. Throws IN_CLUSTER or any error from
+   * {@link prepareHost} or joinCluster().
    */
   async join(options: JoinOptions): Promise<MemberRecord> {
     if (this.#session !== undefined) return rejoin(this.#init, this.#quorumParts, options);
@@ -239,9 +239,9 @@ export class ClusterNode {
   }
 
   /**
-   * Lets this host leave its cluster, and removes the cluster's networks from it. Throws NOT_IN_CLUSTER, and unless `force`
-   * is set, CLUSTER_IN_USE if containers are on these networks or if this is the cluster's last manager,
-   * NODE_IN_USE if other nodes need it as a relay, and MANAGER_UNREACHABLE.
+   * Leaves the cluster and removes its networks from this host. Throws NOT_IN_CLUSTER. Without `force`, also
+   * throws CLUSTER_IN_USE if containers are attached or this is the last manager, NODE_IN_USE if it is a
+   * required relay, or MANAGER_UNREACHABLE.
    */
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const session = this.#joined;
@@ -256,10 +256,7 @@ export class ClusterNode {
     await this.#end(session);
   }
 
-  /**
-   * Tells a manager that this host leaves the cluster, and deletes this host's etcd. For a host from which weft is removed. Throws
-   * a manager's errors.
-   */
+  /** On uninstall, erases local etcd data and force-leaves the cluster. Throws manager errors. */
   async leaveForGood(): Promise<void> {
     await this.#etcd.erase();
     if (this.member === undefined || this.#isLastManager) return;
@@ -272,17 +269,17 @@ export class ClusterNode {
     await managers.call(managerRoutes.leave, { Force: true });
   }
 
-  /** Whether this host has a {@link manager} now. */
+  /** Whether this host is currently running a {@link manager}. */
   get isManager(): boolean {
     return this.#session?.role.manager !== undefined;
   }
 
-  /** Whether this host is a manager whose records follow the cluster. Unlike {@link quorum}, it asks nobody. */
+  /** Whether this host is a manager with quorum. Unlike {@link quorum}, uses only local state. */
   get hasQuorum(): boolean {
     return (this.#session?.role.leadership ?? "no quorum") !== "no quorum";
   }
 
-  /** This host's manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, NO_QUORUM and NODE_CLONED. */
+  /** The local manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, NO_QUORUM or NODE_CLONED. */
   get manager(): Manager {
     const { role, removal } = this.#joined;
     if (role.manager !== undefined) return role.manager;
@@ -290,49 +287,52 @@ export class ClusterNode {
     throw whyNoManager(this.#records, this.#etcd.lastWords);
   }
 
-  /** Checks this host's part in the cluster, which can take some seconds. Undefined if this host is in no cluster, or is a clone. */
+  /** Runs health checks, which can take seconds. Undefined outside a cluster or on a clone. */
   async health(): Promise<NodeHealth | undefined> {
-    if (isWeftError(this.#session?.removal, "NODE_CLONED")) return undefined; // its silent nodes would only hide that cause
+    if (isWeftError(this.#session?.removal, "NODE_CLONED")) return undefined; // other findings would mask the root cause
     return this.#session && healthOf(this.#quorumParts, this);
   }
 
-  /** Checks the ways to the nodes that answer anew, and returns the ways to all nodes. Throws NOT_IN_CLUSTER. */
+  /** Reprobes the paths to live nodes and returns the paths to all nodes. Throws NOT_IN_CLUSTER. */
   async checkPaths(): Promise<readonly NodePath[]> {
     await this.#joined.checkPaths({ again: true });
     return this.#joined.paths.all();
   }
 
-  /** Whether this host gets a manager's records now. */
+  /** Whether this host is currently streaming records from a manager. */
   get isFollowing(): boolean {
     return this.#session?.follower.isFollowing ?? false;
   }
 
-  /** Whether this host has the ports of the cluster's tunnels. Until then, another tunnel there would look like another program's. */
+  /**
+   * Whether the cluster's tunnel ports are bound. Until they are, another tunnel on those ports would be
+   * mistaken for a conflict with another process.
+   */
   get hasTunnelPorts(): boolean {
     return this.#session?.tunnels.hasPorts ?? false;
   }
 
-  /** Undefined until this host gossips. */
+  /** Undefined until gossip has started. */
   get gossip(): Pick<EndpointGossip, "ping" | "lastPacketFrom" | "counters"> | undefined {
     return this.#session?.gossip;
   }
 
-  /** How many entries of gossip did not count since the daemon's start. */
+  /** Number of gossip entries rejected since the daemon started. */
   get droppedEntries(): number {
     return this.#dropped.count;
   }
 
-  /** Whether gossip hears a node. It says nothing about the node's tasks: see Manager.statusOf(). */
+  /** Whether gossip considers a node alive. For scheduling status, see Manager.statusOf(). */
   isAlive(node: Id): boolean {
     return this.#session?.gossip?.isAlive(node) ?? node === this.member?.node;
   }
 
-  /** Whether other managers count on this host's vote. */
+  /** Whether this host is a voter in a multi-manager cluster. */
   get isOneOfManagers(): boolean {
     return this.#records.own?.membership?.state === "voter" && this.#hasOtherManagers;
   }
 
-  /** Asks the managers whether they answer. Throws NOT_IN_CLUSTER. */
+  /** Polls the managers to check quorum. Throws NOT_IN_CLUSTER. */
   quorum(): Promise<Quorum> {
     return quorumOf(this.#quorumParts);
   }
@@ -342,19 +342,19 @@ export class ClusterNode {
     return changeRole(this.#quorumParts, this.manager, node, role, force);
   }
 
-  /** The way to the managers. Throws NOT_IN_CLUSTER. */
+  /** The client for manager RPCs. Throws NOT_IN_CLUSTER. */
   get managers(): Managers {
     return this.#joined.managers;
   }
 
-  /** Takes the controller's events, also those from before {@link start}. */
+  /** Handles controller events. Safe to call before {@link start}. */
   handleEvent({ event }: ControllerEvent): void {
     if (event !== "states-lost") return;
     this.overlay.peers.renew();
     void this.#session?.update();
   }
 
-  /** Stops. The containers continue, and the next start takes them up again. With `reason`, tells a manager first. */
+  /** Stops the node but leaves containers running. With `reason`, sends a shutdown notice first. */
   async close(reason?: Goodbye["Reason"]): Promise<void> {
     const session = this.#session;
     this.questions.close();
@@ -399,12 +399,12 @@ export class ClusterNode {
         (error: unknown) => error,
       );
     if (problem === undefined) return member;
-    // With a vote, this host has to leave in order, or the other managers may lose their quorum.
+    // A voter must leave gracefully, or the other managers may lose quorum.
     await this.leave({ force: this.#records.own?.membership?.state !== "voter" });
     throw problem;
   }
 
-  /** Removes everything of the cluster from this host. After an error, {@link leave} can try again. */
+  /** Removes all cluster state from this host. If it fails, {@link leave} can be retried. */
   async #end(session: Session): Promise<void> {
     await session.close({ leaves: true });
     for (const feature of this.#init.features)
@@ -418,7 +418,7 @@ export class ClusterNode {
     this.#session = undefined;
   }
 
-  /** Erases everything that this host's store has about the cluster. */
+  /** Erases the persisted cluster state. */
   async #forgetCluster(): Promise<void> {
     await this.#erased;
     await this.#records.erase();
@@ -427,5 +427,5 @@ export class ClusterNode {
   }
 }
 
-/** How long a host that joins waits for the cluster's networks, in ms. It gets them later if a manager is slow. */
+/** How long a join waits for cluster networks. With a slow manager, they are created later. */
 const readyTimeoutMs = 10_000;

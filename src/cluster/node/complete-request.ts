@@ -4,8 +4,8 @@ import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
 import type { ClusterNetworkRequest } from "../manager/subnets.ts";
 
 /**
- * Adds to a user's request what this host's driver and its configuration network say. Throws NETWORK_SCOPE, NETWORK_CONFIG, INVALID_IPAM_CONFIG,
- * DRIVER_NOT_FOUND, PLUGIN_UNREACHABLE, and the driver's errors about the options.
+ * Fills in a network request from the local driver and config-only network. Throws NETWORK_SCOPE,
+ * NETWORK_CONFIG, INVALID_IPAM_CONFIG, DRIVER_NOT_FOUND, PLUGIN_UNREACHABLE, or the driver's option errors.
  */
 export async function completeRequest(
   controller: Controller,
@@ -30,7 +30,7 @@ export async function completeRequest(
   };
 }
 
-/** Docker's users put the addresses into the configuration network. Those of this host then count for all nodes. */
+/** Docker users put IPAM settings in the config-only network. This host's apply cluster-wide. */
 function withConfig(controller: Controller, request: ClusterNetworkRequest): ClusterNetworkRequest {
   const config = controller
     .networks()
@@ -51,7 +51,7 @@ function withConfig(controller: Controller, request: ClusterNetworkRequest): Clu
   };
 }
 
-/** The machines on a physical network do not know a subnet that weft has chosen. */
+/** Requires explicit subnets: hosts on a physical network wouldn't know an auto-allocated one. */
 function refuseAnySubnet({ driver, ipv6, subnets }: ClusterNetworkRequest): void {
   const configs = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
   const open = configs.find(({ subnet }) => subnet === undefined || isAnyOfSize(subnet));

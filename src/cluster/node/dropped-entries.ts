@@ -2,17 +2,17 @@ import { type Clock, type Id, shortId } from "../../core/index.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** How long gossip and the records may disagree about an honest node, in ms. */
+/** How long gossip and manager records may legitimately disagree due to propagation delay. */
 const lateMs = 4000;
 
-/** Counts the entries of gossip that this node does not believe. Logs each reason once for each node. */
+/** Counts rejected gossip entries and logs each reason once per node. */
 export class DroppedEntries {
-  /** How many entries were dropped since the daemon's start. */
+  /** Entries dropped since the daemon started. */
   count = 0;
   readonly #records: NodeRecords;
   readonly #log: NodeLog;
   readonly #clock: Clock;
-  /** When each contradicted entry counts, in ms of the monotonic clock. Infinity after it has. */
+  /** When each conflicting entry will be counted, in monotonic ms. Infinity once counted. */
   readonly #due = new WeakMap<object, number>();
   readonly #logged = new Set<string>();
 
@@ -26,7 +26,7 @@ export class DroppedEntries {
     this.#clock = clock;
   }
 
-  /** Notes an entry that the records contradict. It counts once, if it is still there after a while: an honest node's entry is only late. */
+  /** Counts an entry that conflicts with the records, once, if it outlasts the grace period. */
   addContradicted(node: Id, why: string, entry: object): void {
     const now = this.#clock.monotonic();
     const due = this.#due.get(entry) ?? now + lateMs;
@@ -34,10 +34,10 @@ export class DroppedEntries {
     if (now >= due) this.add(node, why);
   }
 
-  /** Notes an entry that does not count. */
+  /** Counts a rejected entry. */
   add(node: Id, why: string): void {
     this.count++;
-    // A hostile node can make up any number of names.
+    // Group unknown authors, since a malicious node can invent any number of names.
     const known = this.#records.node(node);
     const author = known === undefined ? "no node of the cluster" : `${known.hostname} (${shortId(node)})`;
     if (this.#logged.has(`${author} ${why}`)) return;

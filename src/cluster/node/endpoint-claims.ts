@@ -11,21 +11,18 @@ import {
 import type { ClusterNetwork, NodeRecord } from "../manager/records.ts";
 import { mostEndpoints } from "../protocol.ts";
 
-/** The most names of all endpoints of a node on one network. Each name costs memory on every other node. */
+/** Maximum endpoint names per node and network. Each name uses memory on every other node. */
 const mostNames = 16_384;
 
-/** What the managers' records say about one node on one network. */
+/** The authoritative records that a node's endpoints on a network are validated against. */
 export interface Claimant {
   readonly node: NodeRecord;
   readonly network: ClusterNetwork;
-  /** Returns the holder of an address of the network. Undefined if the records know of none. */
+  /** Returns the recorded holder of an address, if any. */
   readonly holderOf: (address: IpAddress) => Id | undefined;
 }
 
-/**
- * Returns what counts of a node's endpoints on a network, and calls `refuse` for each claim that does not. The features
- * check the rest.
- */
+/** Returns a node's valid endpoints and calls `refuse` for invalid ones. Features check further. */
 export function believed(
   endpoints: readonly RemoteRecord[],
   claimant: Claimant,
@@ -38,7 +35,7 @@ export function believed(
     const keys = [...endpoint.addresses, endpoint.macAddress ?? endpoint.id];
     const why = overLimit(kept.length + 1, names + endpoint.names.length) ?? falseClaim(endpoint, claimant);
     if (why !== undefined) refuse(endpoint, why);
-    // An honest node has two such entries too, while the news of a new endpoint overtakes that of the former one's end.
+    // Skip duplicates silently: a new endpoint's update can arrive before the old one's deletion.
     if (why !== undefined || keys.some((key) => used.has(key))) continue;
     for (const key of keys) used.add(key);
     names += endpoint.names.length;
@@ -70,7 +67,7 @@ function falseClaim(
     return "its address is outside the network";
   if (addresses.some(isOthers)) return "the managers have given its address to another";
   if (macAddress === undefined) return undefined;
-  // weft makes MAC addresses from a node's number, or from an endpoint's IPv4 address: see nodeMac() and macFromIpv4().
+  // MACs are derived from a node number or an IPv4 address; see nodeMac() and macFromIpv4().
   const isBridge = isNodeMac(macAddress);
   const origin = ipv4FromMac(macAddress);
   if ((isBridge && macAddress !== nodeMac(node.number)) || (origin !== undefined && isOthers(origin)))

@@ -1,4 +1,4 @@
-// An endpoint as an entry of gossip. Every node has the key of the gossip, so an entry may come from a hostile node.
+// Encodes endpoints as gossip entries. Every node has the gossip key, so entries are untrusted.
 
 import { z } from "zod";
 import { Backend } from "../../balancer/index.ts";
@@ -17,13 +17,13 @@ import { type Announcement, TableEntry } from "../../drivers/index.ts";
 import { LabelDigests } from "../../policy/index.ts";
 import { listOf, longestEntry } from "../protocol.ts";
 
-/** The most names of an endpoint, and the longest name (RFC 1035 §2.3.4). */
+/** Maximum names per endpoint, and maximum name length (RFC 1035 §2.3.4). */
 const mostNames = 256;
 const longestName = 255;
-/** The most values that a driver can tell the other hosts about an endpoint. */
+/** Maximum number of values a driver can publish for an endpoint. */
 const mostAnnounced = 16;
 
-/** A text that `parse` accepts, as what `parse` returns. */
+/** Builds a schema that validates and converts a string with `parse`. */
 function parsed<T>(parse: (text: string) => T) {
   return z
     .string()
@@ -47,14 +47,14 @@ const Entry = z.object({
       .refine((name) => !unprintable.test(name)),
     mostNames,
   ),
-  /** A cluster's network has one subnet of each family at most. */
+  /** A cluster network has at most one subnet per address family. */
   addresses: listOf(parsed(parseAddress), 2),
   macAddress: parsed(parseMac).optional(),
   entry: TableEntry.optional(),
   vtep: parsed(parseAddress),
   /** See IpsecPeers. */
   epoch: z.string().regex(/^[0-9a-f]{28}$/),
-  // The count comes first, because a record describes each of its wrong members.
+  // Check the key count first, because z.record() creates an issue for every invalid key.
   announced: z
     .custom((members) => typeof members === "object" && Object.keys(members ?? {}).length <= mostAnnounced)
     .pipe(z.record(z.string().max(longestName), z.string().max(2048)))
@@ -63,13 +63,13 @@ const Entry = z.object({
   labels: LabelDigests.optional(),
 });
 
-/** What a node says in each of its entries about itself. */
+/** The node-level fields included in every entry a node publishes. */
 export interface EntryAuthor {
   readonly vtep: IpAddress;
   readonly epoch: string;
 }
 
-/** Returns the value of an endpoint's entry. Its key is the endpoint's id. */
+/** Serializes an endpoint as a gossip value. The entry's key is the endpoint ID. */
 export function writeEntry(
   { id: _, network: __, ...endpoint }: Announcement,
   { vtep, epoch }: EntryAuthor,
@@ -77,7 +77,7 @@ export function writeEntry(
   return JSON.stringify({ ...endpoint, vtep, epoch });
 }
 
-/** Returns the endpoint of an entry, or why it is none. The reason has no text of the entry, so it is safe to log. */
+/** Parses an entry, or returns why it is invalid. The reason is safe to log: it quotes no input. */
 export function readEntry(network: Id, node: Id, key: string, value: string): RemoteRecord | string {
   if (!isId(key)) return "its key is no id";
   if (Buffer.byteLength(value) > longestEntry) return `it has more than ${longestEntry} bytes`;
@@ -87,7 +87,7 @@ export function readEntry(network: Id, node: Id, key: string, value: string): Re
     const [field] = error.issues[0]?.path ?? [];
     return field === undefined ? "it is no object" : `its field ${String(field)} is invalid or too long`;
   } catch (error) {
-    // A schema throws too, for example if it compares the `length` of an object.
+    // The schema can also throw, for example when it compares an object's `length`.
     return error instanceof SyntaxError ? "it is no JSON" : "a field has the wrong type";
   }
 }
@@ -97,7 +97,7 @@ const longestAuthor = {
   epoch: "0".repeat(28),
 };
 
-/** Throws INVALID_OPTION if the other nodes would drop the entry of one of this host's endpoints. */
+/** Throws INVALID_OPTION if other nodes would reject the gossip entry for a local endpoint. */
 export function checkAnnouncement(announcement: Announcement): void {
   const { id, network } = announcement;
   const read = readEntry(network, id, id, writeEntry(announcement, longestAuthor));

@@ -16,60 +16,59 @@ import { longestEntry } from "../protocol.ts";
 import { readEntry, writeEntry } from "./endpoint-entry.ts";
 import { gossipShares } from "./gossip-shares.ts";
 
-/** The input of {@link EndpointGossip}. */
 export interface EndpointGossipInit {
   readonly node: Id;
-  /** Where this host receives the packets of overlay networks. */
+  /** The address where this host receives overlay traffic. */
   readonly vtep: IpAddress;
-  /** Returns this host's epoch now; see EncryptingHost. */
+  /** Returns this host's current IPsec epoch; see EncryptingHost. */
   readonly epoch: () => string;
   readonly transport: Transport;
   readonly environment: Environment;
-  /** The keys of the cluster's gossip, the one to send with first. */
+  /** Gossip encryption keys, primary first. */
   readonly keys: readonly Uint8Array[];
-  /** Whether the managers' records have a node with this name. */
+  /** Whether a gossip member name belongs to a registered node. */
   readonly isNode: (name: string) => boolean;
-  /** Returns the id of the node that has this address in the records. */
+  /** Returns the ID of the node registered at an address. */
   readonly nodeAt: (address: IpAddress) => string | undefined;
-  /** Called when a node's entries on a network have changed, or are hidden or shown. `ended` is the key of an entry that was deleted. */
+  /** Called when a node's entries change or are hidden or shown. `ended` is a deleted entry's key. */
   readonly onChange: (network: Id, node: Id, ended?: string) => void;
-  /** Called once for each entry that is no endpoint. */
+  /** Called once per malformed entry. */
   readonly onInvalid: (node: Id, why: string) => void;
 }
 
 const table = "endpoints";
-/** The size of a UDP packet's content, in bytes, that passes every path with its headers (IPv6: 40, UDP: 8). */
+/** The largest UDP payload that fits any path: the minimum MTU less IPv6 and UDP headers. */
 const packetBudget = leastMtu.ipv6 - 40 - 8;
-/** The most that the membership layer adds to a message of the database. */
+/** Maximum overhead the membership layer adds to a database message. */
 const envelopeBytes = 50;
-/** How the nodes find each other. */
+/** Settings for the gossip membership protocol. */
 export const membershipProfile = { ...lanProfile, packetBudget };
-/** How the nodes share their endpoints. */
+/** Settings for the gossip database that replicates endpoints. */
 export const databaseOptions = {
-  joinSettleTime: 10, // a container waits for it
+  joinSettleTime: 10, // delays container start
   packetBytes: packetBudget - envelopeBytes,
   maxNameLength: 64,
   maxKeyLength: 64,
   maxValueBytes: longestEntry,
   maxTombstones: 8192,
   maxForeignNetworks: 512,
-  maxParts: 8192, // a piece of a sync has fewer than 2000
-  maxAttachments: 131_072, // so many fill a stream
+  maxParts: 8192, // a sync chunk has fewer than 2000
+  maxAttachments: 131_072, // fills one stream
   keepsDeletedValues: false, // only libnetwork needs them
   acceptsTable: (name: string) => name === table,
 };
-/** The most entries of a node on a network. Deleted ones do not count. */
+/** Maximum entries per node and network, excluding tombstones. */
 const mostOfNode = 2048;
 
-/** Tells the nodes on a network about this node's endpoints, and hears of theirs. */
+/** Publishes local endpoints to the other nodes on a network and receives theirs. */
 export class EndpointGossip {
   readonly #init: EndpointGossipInit;
   readonly #keyring: Keyring;
   readonly #database: NetworkDb;
   readonly #membership: Membership;
-  /** What was read of the entries, by their values. Every check of the host reads all entries. */
+  /** Caches parsed entries by value, because every reconcile pass reads all of them. */
   readonly #known = new WeakMap<Uint8Array, RemoteRecord | string>();
-  /** When a packet last came from each node's address, in ms of the monotonic clock. */
+  /** When a packet last arrived from each address, in monotonic ms. */
   readonly #heard = new Map<IpAddress, number>();
   #unwatch: Unsubscribe = () => {};
 
@@ -80,8 +79,8 @@ export class EndpointGossip {
     this.#database = new NetworkDb(environment, {
       ...databaseOptions,
       hasRoomFor: (_node, owned) => owned < mostOfNode,
-      // A node has to pay for an entry when it sends it. Otherwise it could store thousands while it counts as failed, and have all
-      // of them read at once when it returns.
+      // Parse on receipt so that the cost is charged to the sender. Otherwise a node could store thousands of
+      // entries while marked failed and have them all parsed in one go when it recovers.
       onStore: (entry) => this.#read(entry),
     });
     this.#membership = new Membership({
@@ -96,38 +95,39 @@ export class EndpointGossip {
       hooks: {
         ...gossipShares(environment.timers, init.nodeAt),
         refuseAlive: (member) => {
-          // Every node can make up members. A new node loses nothing: this node joins it when its record arrives.
+          // Any node can invent members. A genuine new node is contacted once its record arrives.
           if (!init.isNode(member.name)) return "no record has this node";
-          // Otherwise a worker could make this node connect to any server, such as a manager, which counts the connections.
+          // Otherwise a worker could point this node at any server, for example to use up its connection
+          // limit on a manager.
           return member.port === this.#membership.socketAddress.port ? undefined : "it has another port";
         },
       },
     });
   }
 
-  /** Starts to listen. The node is alone until it joins others. */
+  /** Starts listening. The node has no peers until it joins some. */
   start(): void {
     this.#membership.start();
     this.#database.start(this.#membership);
     this.#unwatch = this.#database.watch({ table }, (change) => this.#hear(change));
   }
 
-  /** Joins the nodes at `others`, and all that they know. Throws GOSSIP_UNREACHABLE if none answers. */
+  /** Joins the gossip pool through `others`. Throws GOSSIP_UNREACHABLE if none responds. */
   async join(others: readonly SocketAddress[]): Promise<void> {
     await this.#membership.join(others);
   }
 
-  /** Whether the node has the addresses with which it gossips. */
+  /** Whether this instance is using the given address and VTEP. */
   isAt({ address, vtep }: Pick<NodeRecord, "address" | "vtep">): boolean {
     return this.#membership.socketAddress.address === address && this.#init.vtep === vtep;
   }
 
-  /** Returns where a node is, as gossip last heard. */
+  /** Returns a node's last known gossip address. */
   addressOf(node: Id): IpAddress | undefined {
     return this.#membership.member(node)?.address;
   }
 
-  /** Replaces the keys. The first one is to send with. */
+  /** Replaces the keyring. The first key becomes the primary. */
   useKeys(keys: readonly Uint8Array[]): void {
     for (const key of keys) this.#keyring.install(key);
     const [first] = keys;
@@ -136,7 +136,6 @@ export class EndpointGossip {
       if (!keys.some((key) => Buffer.compare(key, former) === 0)) this.#keyring.remove(former);
   }
 
-  /** Whether a node answers. */
   isAlive(node: Id): boolean {
     return node === this.#init.node || this.#membership.member(node)?.state === "alive";
   }
@@ -145,40 +144,40 @@ export class EndpointGossip {
     return this.#membership.counters;
   }
 
-  /** Resolves with whether a node answers one ping by UDP, without the help of other nodes. */
+  /** Sends one direct UDP ping and resolves with whether the node replied. */
   ping({ id, address }: Pick<NodeRecord, "id" | "address">): Promise<boolean> {
     if (!this.#heard.has(address)) this.#heard.set(address, Number.NEGATIVE_INFINITY);
     return this.#membership.ping({ ...this.#membership.socketAddress, address }, id);
   }
 
-  /** Returns when a packet last came from an address that {@link ping} has tried, in ms of the monotonic clock. */
+  /** Returns when a previously pinged address last sent a packet, in monotonic ms. */
   lastPacketFrom(address: IpAddress): number | undefined {
     return this.#heard.get(address);
   }
 
-  /** Whether gossip has heard a node, and has given it up since. Its entries are hidden then. */
+  /** Whether gossip has marked a known node as failed, which hides its entries. */
   hasFailed(node: Id): boolean {
     return this.#database.stateOf(node) === "failed";
   }
 
-  /** Begins to hear of a network's endpoints. Resolves when another node has told all that it knows, if one answers. */
+  /** Subscribes to a network's endpoints. Resolves after the initial sync, if a peer responds. */
   joinNetwork(network: Id): Promise<void> {
     return this.#database.joinNetwork(network);
   }
 
-  /** Ends the exchange about a network on which this node has no endpoint any more. */
+  /** Unsubscribes from a network that has no local endpoints left. */
   leaveNetwork(network: Id): void {
     if (this.isOn(network)) this.#database.leaveNetwork(network);
   }
 
   /**
-   * Tells the others about an endpoint, and hears of theirs from now on. Writes nothing if the entry is as it should be, so calling it
-   * again takes back an entry that another node has overwritten.
+   * Publishes an endpoint and subscribes to its network. Writes only if the entry differs, so it can be
+   * called repeatedly to repair an entry that another node has overwritten.
    */
   tell(endpoint: Announcement): void {
     const { id, network } = endpoint;
     const { node, vtep, epoch } = this.#init;
-    void this.joinNetwork(network); // never rejects; does nothing the second time
+    void this.joinNetwork(network); // idempotent; never rejects
     const value = Buffer.from(writeEntry(endpoint, { vtep, epoch: epoch() }));
     const known = this.#database.get(network, table, id);
     if (known === undefined) this.#database.create(network, table, id, value);
@@ -186,18 +185,18 @@ export class EndpointGossip {
       this.#database.update(network, table, id, value);
   }
 
-  /** Tells the others that an endpoint has ended. */
+  /** Withdraws a published endpoint. */
   retract({ id, network }: Pick<Announcement, "id" | "network">): void {
     if (this.isOn(network) && this.#database.get(network, table, id) !== undefined)
       this.#database.delete(network, table, id);
   }
 
-  /** Whether this node hears of a network's endpoints. */
+  /** Whether this node is subscribed to the network. */
   isOn(network: Id): boolean {
     return this.#database.networks().includes(network);
   }
 
-  /** Returns the readable entries of a network, from all nodes that answer. Nothing says that they are true: see believed(). */
+  /** Returns a network's well-formed entries from live nodes. Check them with `believed`. */
   endpoints(network: Id): readonly RemoteRecord[] {
     if (!this.isOn(network)) return [];
     return this.#database
@@ -206,19 +205,19 @@ export class EndpointGossip {
       .filter((read) => typeof read !== "string");
   }
 
-  /** Whether this node still has to hear of a network's endpoints from the others on it. */
+  /** Whether the network's initial sync is still pending. */
   isWaiting(network: Id): boolean {
     return this.#database.isWaiting(network);
   }
 
-  /** Stops at once. The others keep this node's endpoints for a while: see RemoteEndpoints. */
+  /** Stops immediately. Peers keep this node's endpoints for a grace period; see RemoteEndpoints. */
   async close(): Promise<void> {
     this.#unwatch();
     this.#database.stop();
     await this.#membership.close();
   }
 
-  /** Tells the others that this node leaves the cluster, and stops. They forget its endpoints at once. */
+  /** Announces that this node is leaving, then stops. Peers drop its endpoints immediately. */
   async leave(): Promise<void> {
     this.#unwatch();
     this.#database.leave();
@@ -227,19 +226,19 @@ export class EndpointGossip {
   }
 
   #hear({ change, network, key, owner }: TableChange): void {
-    const [at, node] = [network as Id, owner as Id]; // the listener looks both up in the records
+    const [at, node] = [network as Id, owner as Id]; // the listener validates both IDs
     const hasEnded = change === "deleted" && !this.hasFailed(node);
     this.#init.onChange(at, node, hasEnded ? key : undefined);
   }
 
-  /** Returns an entry's endpoint, or why it is none. An entry is read and reported only once. */
+  /** Parses an entry, or returns why it is invalid. Each entry is parsed and reported only once. */
   #read({
     network,
     key,
     owner,
     value,
   }: Pick<TableChange, "network" | "key" | "owner" | "value">): RemoteRecord | string {
-    const [at, node] = [network as Id, owner as Id]; // the callers look both up in the records
+    const [at, node] = [network as Id, owner as Id]; // callers validate both IDs
     const known = this.#known.get(value);
     if (typeof known === "string" || known?.node === node) return known;
     const read = readEntry(at, node, key, Buffer.from(value).toString());
@@ -249,12 +248,12 @@ export class EndpointGossip {
   }
 }
 
-/** How long a node that leaves waits until another node has heard it, in ms. */
+/** How long a leaving node waits for its leave message to reach a peer. */
 const leaveTimeoutMs = 2000;
 
 /**
- * Returns a transport that sends only to the port at which all nodes gossip. A ping names where its answer goes, so a worker could
- * otherwise make this node write to any server, also on its loopback.
+ * Wraps a transport so that it only sends to the gossip port. A ping specifies its reply address, so a worker
+ * could otherwise make this node send to any port, even on loopback.
  */
 function toGossipPort(transport: Transport, onPacket: (from: IpAddress) => void): Transport {
   const { socketAddress } = transport;

@@ -11,7 +11,6 @@ import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { Paths } from "./paths.ts";
 
-/** The parts of a node that {@link FactsKeeper} uses. */
 export interface FactsKeeperInit extends FactSources {
   readonly records: NodeRecords;
   readonly managers: Managers;
@@ -22,13 +21,13 @@ export interface FactsKeeperInit extends FactSources {
   readonly onCloned: (error: WeftError) => void;
 }
 
-/** How long what was found about the host counts, in ms. Many records may change in a second. */
+/** How long collected node info is cached, since many records can change in one second. */
 const factsLifetimeMs = 1000;
 
-/** Keeps the managers' record of this host true. */
+/** Keeps this node's info up to date on the managers. */
 export class FactsKeeper {
   readonly #init: FactsKeeperInit;
-  /** The last revision of the CAs for which this node has a certificate, and has seen to it that its record is true. */
+  /** The latest CA revision for which this node has a certificate and has confirmed its info. */
   casRevision = 0;
   #found: { readonly time: number; readonly member: MemberRecord; readonly facts: NodeFacts } | undefined;
 
@@ -37,8 +36,8 @@ export class FactsKeeper {
   }
 
   /**
-   * Tells the managers when this host has another address or other subnets than before. It also tells them before the old CA goes,
-   * because a thief may have changed the record a moment ago. Throws a manager's errors.
+   * Sends node info to the managers when it changes. Also resends it before the old CA is dropped, in case
+   * the record was just altered with a stolen key. Propagates manager errors.
    */
   async keep(): Promise<void> {
     const { records, managers, paths, certificate } = this.#init;
@@ -52,19 +51,22 @@ export class FactsKeeper {
     const now = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
     if (hasToRestate || !deepEqual(now, recordedFacts(own))) await managers.call(managerRoutes.update, now);
     this.casRevision = casRevision;
-    // No answer arrives at the former address.
+    // Responses can no longer reach the old address.
     if (now.Address !== hostAddressOf(own)) managers.reconnect();
     const chosen = withChoice(records.joined.chosen ?? [], now);
     if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
   }
 
-  /** As {@link keep}, but looks at the host again even if it has just done so. */
+  /** Like {@link keep}, but bypasses the node info cache. */
   keepNow(): Promise<void> {
     this.#found = undefined;
     return this.keep();
   }
 
-  /** No other manager can refuse the clone of a sole manager. But then a manager still answers at the address that this host lacks. */
+  /**
+   * Detects a clone of the sole manager, which no other manager could reject: the recorded address is not
+   * local, yet a manager responds there.
+   */
   async #isClonedManager(own: NodeRecord): Promise<boolean> {
     const { facts, managers } = this.#init;
     if (own.membership?.state !== "sole") return false;

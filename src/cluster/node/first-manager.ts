@@ -13,21 +13,21 @@ import type { NodeRecords } from "./node-records.ts";
 import { usesSecondFolder } from "./own-stores.ts";
 import { prepareHost } from "./prepare-host.ts";
 
-/** The TCP port of managers, as in Docker's swarm. */
+/** The default manager TCP port, the same as Docker Swarm's. */
 export const managerPort = 2377;
 
-/** The addresses that the user chose for a manager. */
+/** User-specified addresses for a manager. */
 export interface HostAddresses {
   readonly listen?: ManagerAddress | undefined;
-  /** An address of this host, or one of its interfaces. */
+  /** A local IP address or interface name. */
   readonly advertise?: string | undefined;
   readonly dataPath?: string | undefined;
   readonly wireguardPort?: number | undefined;
 }
 
 /**
- * Records this host as a new node with `role` in the records that it will manage. Throws the errors of {@link prepareHost} and
- * of Manager.authority.join().
+ * Registers this host with `role` in the store it is about to manage. Propagates errors from
+ * {@link prepareHost} and Manager.authority.join().
  */
 export async function firstManager(
   host: FactSources,
@@ -55,17 +55,17 @@ export async function firstManager(
   };
 }
 
-/** What a host has to write to become the only manager of a restored cluster. */
+/** The state a host must persist to become the only manager of a restored cluster. */
 export interface Restoration {
   readonly member: MemberRecord;
-  /** The manager's records, and the node's copies of them. */
+  /** The manager's records, and the node's replica of them. */
   readonly entries: readonly StoreEntry[];
   readonly copies: RecordChanges;
 }
 
 /**
- * Prepares a restore in memory. This host has to be a node in the backup, or in no cluster. Throws INVALID_REQUEST, and the errors of
- * {@link firstManager}.
+ * Prepares a restore in memory. This host must either be a node in the backup or not be in a cluster. Throws
+ * INVALID_REQUEST or any error from {@link firstManager}.
  */
 export async function restoredManager(
   { clock, random, features, ...host }: FactSources & Pick<Manager, "clock" | "random" | "features">,
@@ -102,7 +102,7 @@ export async function restoredManager(
   };
 }
 
-/** Throws INVALID_REQUEST if a host that is a node cannot become the manager of the records in a backup. */
+/** Throws INVALID_REQUEST if this existing node cannot become the restored cluster's manager. */
 function checkRestore(backup: Manager, records: NodeRecords, addresses: HostAddresses): void {
   const { joined, fabric } = records;
   const refuse = (why: string) => new WeftError("INVALID_REQUEST", why);
@@ -118,7 +118,7 @@ function checkRestore(backup: Manager, records: NodeRecords, addresses: HostAddr
     throw refuse("this host keeps its addresses in the cluster: leave the options out");
 }
 
-/** Returns where a manager listens by default: on all addresses of the family of its own address. */
+/** Returns the default listen address: the wildcard for the family of `own`. */
 export function anyAddress(own: string, port: number): ManagerAddress {
   return { host: isIpv4(parseAddress(own)) ? "0.0.0.0" : "::", port };
 }

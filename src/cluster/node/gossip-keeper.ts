@@ -6,7 +6,6 @@ import type { NodeLog } from "./node-log.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import type { RemoteEndpoints, RemoteEndpointsInit } from "./remote-endpoints.ts";
 
-/** The parts of a node that {@link GossipKeeper} uses. */
 export interface GossipKeeperInit
   extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay" | "dropped" | "clock"> {
   readonly remotes: Pick<RemoteEndpoints, "hear" | "keepPeers">;
@@ -15,28 +14,28 @@ export interface GossipKeeperInit
   readonly log: NodeLog;
 }
 
-/** How many nodes that do not answer are asked to gossip at a time. */
+/** Maximum number of unreachable nodes to contact per round. */
 const maxContacts = 3;
-/** How long a node that starts waits for them, in ms. A host that is off never answers. */
+/** How long startup waits for the first contact, since a host that is off never responds. */
 const firstContactMs = 1500;
 
-/** Keeps this node in the gossip, and makes the gossip and IPsec use the cluster's keys. */
+/** Maintains this node's gossip membership and applies the cluster keys to gossip and IPsec. */
 export class GossipKeeper {
   readonly #init: GossipKeeperInit;
   /** Undefined until the first records have arrived. */
   gossip: EndpointGossip | undefined;
-  /** The last revision of the cluster's keyring that this node follows. */
+  /** The last cluster keyring revision this node has applied. */
   keysRevision = 0;
-  /** What the host's encryption was last made from. */
+  /** The inputs to the last encryption plan. */
   #encryption: { readonly peers: number; readonly keyring: number; readonly vtep: IpAddress } | undefined;
-  /** How many nodes that did not answer this node has asked to gossip. */
+  /** Round-robin cursor over the unreachable nodes. */
   #contacts = 0;
 
   constructor(init: GossipKeeperInit) {
     this.#init = init;
   }
 
-  /** Follows the records. Throws PORT_IN_USE and the kernel's errors. */
+  /** Reconciles gossip and IPsec with the records. Throws PORT_IN_USE or kernel errors. */
   async keep(): Promise<void> {
     const { own, fabric } = this.#init.records;
     if (fabric === undefined || own === undefined) return;
@@ -50,7 +49,7 @@ export class GossipKeeper {
     if (isNew) await within(this.#init.clock, firstContactMs, contacted);
   }
 
-  /** Stops the gossip. The other nodes keep this node's endpoints for a while. With `leaves`, they forget them. */
+  /** Stops gossip. Peers keep this node's endpoints for a grace period unless `leaves` is set. */
   async close({ leaves = false } = {}): Promise<void> {
     await (leaves ? this.gossip?.leave() : this.gossip?.close());
     this.gossip = undefined;
@@ -76,21 +75,21 @@ export class GossipKeeper {
     return gossip;
   }
 
-  /** Asks some of the nodes that gossip does not hear, and others each time. Never rejects. */
+  /** Tries to join a few of the nodes that gossip cannot reach, round-robin. Never rejects. */
   async #contactSilent(gossip: EndpointGossip, port: number): Promise<void> {
     const silent = this.#init.records.nodes.filter(({ id }) => !gossip.isAlive(id));
     if (silent.length === 0) return;
     this.#contacts += maxContacts;
     const first = this.#contacts % silent.length;
     const asked = [...silent.slice(first), ...silent.slice(0, first)].slice(0, maxContacts);
-    await gossip.join(asked.map(({ address }) => ({ address, port }))).catch(() => {}); // nodes that are away do not answer
+    await gossip.join(asked.map(({ address }) => ({ address, port }))).catch(() => {}); // offline nodes don't respond
   }
 
-  /** Makes the host encrypt and decrypt with the keys that the cluster has now, and with the epochs of all hosts. */
+  /** Updates IPsec to use the current cluster keys and host epochs. */
   async #keepEncryption(gossip: EndpointGossip, keyring: number, vtep: IpAddress): Promise<void> {
     const { controller, overlay, remotes } = this.#init;
     remotes.keepPeers();
-    for (const one of overlay.told.values()) gossip.tell(one); // for a new epoch, or if another node has overwritten the entry
+    for (const one of overlay.told.values()) gossip.tell(one); // republish after an epoch change or an overwrite
     const encryption = { peers: overlay.peers.revision, keyring, vtep };
     if (!deepEqual(encryption, this.#encryption)) await controller.planHost("encryption");
     this.#encryption = encryption;
@@ -98,7 +97,7 @@ export class GossipKeeper {
   }
 }
 
-/** Derives the key of the gossip from a secret of the cluster. */
+/** Derives the gossip key from a cluster secret. */
 function gossipKeyOf(secret: string): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", Buffer.from(secret, "base64"), "", "weft gossip", 32));
 }

@@ -2,15 +2,15 @@ import type { Clock, IpAddress } from "../../core/index.ts";
 import type { MembershipHooks } from "../../gossip/index.ts";
 import { Quota } from "../manager/quota.ts";
 
-/** The time that the messages of one node may take, in ms. */
+/** Processing time budget for each node's messages, in ms. */
 const share = { perSecond: 250, burst: 2000 };
-/** The most that one message counts, in ms. The whole process may have stood still meanwhile. */
+/** Caps the time charged for one message, in case the whole process stalled. */
 const longestMs = 1500;
 
 /**
- * Returns the hooks that give each node a share of this node's time for its gossip. A node can write valid messages much faster than
- * this node can apply them. Addresses of no node have one share together, because a worker can use many. A node keeps its share
- * when it moves.
+ * Returns hooks that limit the time spent processing each node's gossip, since valid messages are much
+ * cheaper to send than to apply. Unknown addresses share one quota because a worker can use many. A node's
+ * quota follows it to a new address.
  */
 export function gossipShares(
   clock: Pick<Clock, "monotonic">,

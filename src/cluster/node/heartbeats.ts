@@ -15,31 +15,30 @@ import type { ManagerCaller } from "../manager-route.ts";
 import { type EntryText, type Goodbye, goodbyeBytes, type Heartbeat, mostEndpoints } from "../protocol.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** The parts of a node that {@link Heartbeats} uses. */
 export interface HeartbeatsInit {
   readonly records: NodeRecords;
   readonly managers: ManagerCaller;
   readonly jobs: Jobs;
-  /** The job that follows the managers' records. */
+  /** The job that streams records from a manager. */
   readonly stream: Job;
   readonly clock: Clock;
   readonly random: Random;
-  /** Returns what the node has to say now. */
+  /** Returns the current heartbeat payload. */
   readonly words: () => Omit<Heartbeat, "Run">;
 }
 
-/** How long a daemon that ends waits for a manager, in ms. */
+/** How long a stopping daemon waits for a manager to acknowledge its shutdown notice. */
 const goodbyeMs = 2500;
-/** The longest pause after a heartbeat that no manager has got, in ms. */
+/** Maximum delay before retrying a failed heartbeat. */
 const retryMs = 1000;
 
-/** Tells a manager again and again that this node is alive, and at last that its daemon ends. */
+/** Sends periodic heartbeats to a manager, and a shutdown notice when the daemon stops. */
 export class Heartbeats {
   readonly #init: HeartbeatsInit;
   readonly job: Job;
   readonly #run: Id;
   #sent: Omit<Heartbeat, "Run"> | undefined;
-  /** The time between two heartbeats with which the last pause began, in ms. */
+  /** The interval used to schedule the next heartbeat, in ms. */
   #pausedFor = 0;
 
   constructor(init: HeartbeatsInit) {
@@ -48,17 +47,17 @@ export class Heartbeats {
     this.#run = newId(init.random);
   }
 
-  /** Sends heartbeats until the jobs end. They never back off: a node that waits longer would lose its tasks. */
+  /** Starts sending heartbeats. There is no backoff, because a late node would lose its tasks. */
   run(): void {
     void this.job.repeat({ pauseMs: Number.POSITIVE_INFINITY }, () => this.#beat());
   }
 
-  /** Sends the next heartbeat at once if it has news, or if the cluster's timeout has changed. */
+  /** Sends a heartbeat immediately if the payload or the heartbeat timeout has changed. */
   hurry(): void {
     if (this.#pausedFor !== this.#everyMs || !deepEqual(this.#sent, this.#init.words())) this.job.wake();
   }
 
-  /** Says that this node's daemon ends. Returns false if no manager has confirmed it in time. Throws a manager's errors. */
+  /** Sends a shutdown notice. Returns false if not acknowledged in time. Throws manager errors. */
   async goodbye(Reason: Goodbye["Reason"], entries: readonly EntryText[]): Promise<boolean> {
     const { managers, clock } = this.#init;
     let bytes = 0;
@@ -80,7 +79,7 @@ export class Heartbeats {
       await managers.call(managerRoutes.heartbeat, heartbeat);
     } catch (error) {
       if (!isWeftError(error, "DAEMON_REPLACED")) throw error;
-      await managers.call(managerRoutes.heartbeat, { ...heartbeat, StillRuns: true }); // the newer daemon is a clone's
+      await managers.call(managerRoutes.heartbeat, { ...heartbeat, StillRuns: true }); // the newer daemon is a clone
     }
   }
 
@@ -92,7 +91,7 @@ export class Heartbeats {
       this.#sent = this.#init.words();
       await this.#send({ Run: this.#run, ...this.#sent });
       isHeard = true;
-      // A manager is back, so the stream need not wait for the end of its back-off.
+      // A manager is reachable again, so cut the record stream's backoff short.
       if (this.job.failure !== undefined && stream.failure !== undefined) stream.wake();
     } finally {
       this.#pausedFor = this.#everyMs;

@@ -1,29 +1,29 @@
 import { isWeftError, messageOf } from "../../core/index.ts";
 import { longestMessage } from "../protocol.ts";
 
-/** How a node is, as far as new tasks depend on it. */
+/** The conditions that determine whether a node can accept tasks. */
 export interface NodeCondition {
-  /** The free space for the daemon's data, in bytes. */
+  /** Free space in the daemon's data directory. */
   readonly freeBytes: number;
-  /** Why the node cannot write its copies, tell its facts, and get the managers' records. Each is undefined if it can. */
+  /** The current errors, if any, from saving records, sending node info and streaming records. */
   readonly saveFailure: unknown;
   readonly factsFailure: unknown;
   readonly streamFailure: unknown;
-  /** How long the node has not followed a manager, and after how long that counts, in ms. */
+  /** How long the record stream has been down, and how long that is tolerated, in ms. */
   readonly unfollowedMs: number;
   readonly heartbeatTimeout: number;
 }
 
-/** With less free space than this, in bytes, a container would hardly start. */
+/** Below this much free disk space, containers are unlikely to start. */
 const leastRoom = 1024 * 1024;
 
-/** Returns why a node cannot take tasks, or an empty text if it can. */
+/** Returns why a node cannot accept tasks, or an empty string if it is ready. */
 export function hindranceOf(condition: NodeCondition): string {
   return reasonOf(condition).slice(0, longestMessage);
 }
 
 function reasonOf({ freeBytes, saveFailure, factsFailure, streamFailure, ...times }: NodeCondition): string {
-  // A manager's disk may be full too, and its refusals have the same code.
+  // Only check the local save error: a manager with a full disk returns the same code.
   if (freeBytes < leastRoom || isWeftError(saveFailure, "DISK_FULL"))
     return "its disk is full: make room there";
   if (saveFailure !== undefined) return `it cannot write its records: ${messageOf(saveFailure)}`;

@@ -7,21 +7,21 @@ import { mapOf, readRecord, recordOf } from "../../store/index.ts";
 
 const PeersRecord = recordOf({
   epoch: z.string(),
-  /** The epochs of the other hosts by their VTEPs. */
+  /** Peer epochs, keyed by VTEP. */
   peers: mapOf(z.string()),
 });
 type PeersRecord = z.infer<typeof PeersRecord>;
 
 const key = "peers";
 const timeDigits = 12;
-/** The shortest time between two new epochs that other hosts cause, in ms. Each costs some packets to all peers. */
+/** Minimum interval between peer-triggered epoch changes. Each drops some packets to all peers. */
 const goingBackMs = 60_000;
 
 /**
- * The hosts with which this one exchanges encrypted packets, and the epochs from which they derive their keys; see
- * EncryptingHost. A peer stays while this host is on any encrypted network, so that no IPsec state is deleted and then
- * created again. If this host cannot record a change, it leaves the recorded epoch at once. The next start then finds that the states
- * of the recorded epoch are missing, and chooses a new one too.
+ * Tracks IPsec peers and the epochs their keys are derived from; see EncryptingHost. A peer is kept while
+ * this host is on any encrypted network, so that no IPsec state is deleted and then recreated. If a change
+ * cannot be persisted, the host immediately abandons the stored epoch. The next startup then finds that
+ * epoch's states missing and also picks a new one.
  */
 export class IpsecPeers {
   readonly #store: Store;
@@ -30,12 +30,12 @@ export class IpsecPeers {
   readonly #onRenew: () => void;
   #record: PeersRecord;
   #storedEpoch: string;
-  /** When another host last caused a new epoch, in ms since 1970. */
+  /** When a peer last triggered an epoch change, in Unix ms. */
   #wentBack = Number.NEGATIVE_INFINITY;
-  /** Counts the changes. */
+  /** Incremented on every change. */
   revision = 0;
 
-  /** `onRenew` is called when this host has a new epoch because the store has refused a change. */
+  /** `onRenew` is called when a failed store write forces a new epoch. */
   constructor(store: Store, clock: Pick<Clock, "now">, random: Random, onRenew = () => {}) {
     this.#onRenew = onRenew;
     this.#store = store;
@@ -46,7 +46,7 @@ export class IpsecPeers {
     this.#storedEpoch = this.#record.epoch;
   }
 
-  /** The epoch of this host. */
+  /** The local epoch. */
   get epoch(): string {
     return this.#record.epoch;
   }
@@ -56,14 +56,16 @@ export class IpsecPeers {
   }
 
   /**
-   * Records the epoch of each peer. `hosts` has one item for each present entry of another host. A host tells a new epoch entry by
-   * entry, so its latest epoch counts. An epoch that no entry has any more is dropped, because it may have been forged.
+   * Updates peer epochs from `hosts`, which has one item per current remote gossip entry. A host republishes
+   * its entries one by one, so its latest epoch wins. An epoch that no longer appears in any entry is
+   * dropped, since it may have been forged.
    */
   meet(hosts: readonly EncryptingHost[]): void {
     const { epoch: own, peers } = this.#record;
     const latest = new Map<string, string>();
     for (const { vtep, epoch } of hosts) if (epoch > (latest.get(vtep) ?? "")) latest.set(vtep, epoch);
-    // Going back would bring back IPsec states that this host has deleted, unless its own epoch changes too. So it waits for that.
+    // Reverting to a peer's older epoch would recreate deleted IPsec states, so defer it until the local
+    // epoch can change too.
     const goingBack = [...latest].filter(([vtep, epoch]) => epoch < (peers[vtep] ?? ""));
     const renews = goingBack.length > 0 && Math.abs(this.#clock.now() - this.#wentBack) >= goingBackMs;
     if (renews) this.#wentBack = this.#clock.now();
@@ -75,24 +77,24 @@ export class IpsecPeers {
     });
   }
 
-  /** Forgets the peers that are no nodes of the cluster any more. */
+  /** Drops peers that are no longer cluster nodes. */
   keepOnly(vteps: ReadonlySet<IpAddress>): void {
     const { epoch, peers } = this.#record;
     const kept = Object.entries(peers).filter(([vtep]) => vteps.has(parseAddress(vtep)));
     if (kept.length < Object.keys(peers).length) this.#put({ epoch, peers: Object.fromEntries(kept) });
   }
 
-  /** Forgets all peers, when this host is on no encrypted network any more. */
+  /** Drops all peers. Called when this host leaves its last encrypted network. */
   end(): void {
     if (Object.keys(this.#record.peers).length > 0) this.#put(this.#fresh(this.epoch));
   }
 
-  /** Chooses a new epoch, because IPsec states of this host were lost. */
+  /** Starts a new epoch after local IPsec states were lost. */
   renew(): void {
     this.#put({ ...this.#fresh(this.epoch), peers: this.#record.peers });
   }
 
-  /** Returns an epoch that sorts after all former ones: the time in ms since 1970, and a random number. */
+  /** Creates an epoch that sorts after all earlier ones: a timestamp plus a random suffix. */
   #fresh(former = ""): PeersRecord {
     const time = Math.max(this.#clock.now(), Number.parseInt(`0${former.slice(0, timeDigits)}`, 16) + 1);
     const epoch =
@@ -109,7 +111,7 @@ export class IpsecPeers {
         this.#storedEpoch = record.epoch;
       })
       .catch(() => {
-        // The node reports the store's error by its other writes.
+        // The node's other writes will report the store error.
         if (this.#storedEpoch !== this.epoch) return;
         this.renew();
         this.#onRenew();

@@ -13,26 +13,26 @@ import { etcdOf } from "./member-record.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** The parts of a node that the cluster's own jobs of a leader use. */
+/** Dependencies of the built-in leader jobs. */
 export interface LeaderParts {
   readonly records: NodeRecords;
   readonly controller: Pick<Controller, "drivers">;
   readonly log: NodeLog;
   readonly etcd: Pick<EtcdProcess, "client">;
   readonly wireguard: WireguardPeers;
-  /** Whether gossip hears a node. */
+  /** Whether gossip considers a node alive. */
   readonly isAlive: (node: Id) => boolean;
 }
 
-/** How often the leader looks at the keys and the CA, and at etcd's members, in ms. */
+/** How often the leader checks key and CA rotation, and etcd membership. */
 const checkKeysEveryMs = 1000;
 const checkMembersEveryMs = 500;
-/** How long new keys wait for a node that is down, in ms. */
+/** How long key rotation waits for a node that is down. */
 const waitForDownNodeMs = 45_000;
 
-/** Runs the leader's jobs of the cluster and of its features, until `jobs` ends. */
+/** Runs the built-in and feature leader jobs until `jobs` is stopped. */
 export function lead(manager: Manager, parts: LeaderParts, jobs: Jobs): void {
-  // A record that a feature cannot read must not keep the daemon from starting, nor the other jobs from running.
+  // A feature's unreadable record must not block daemon startup or the other jobs.
   for (const feature of manager.features)
     void jobs
       .add("the leader's jobs")
@@ -54,7 +54,7 @@ function run(manager: Manager, leaderJobs: readonly LeaderJob[], jobs: Jobs): vo
 }
 
 function ownJobs(manager: Manager, { records, etcd, isAlive }: LeaderParts): readonly LeaderJob[] {
-  // If the keys went on without a node that is silent only for a while, its containers would lose packets.
+  // Wait for briefly unreachable nodes, or rotation would drop their containers' packets.
   const heard = new Map<Id, number>();
   const turnKeys = () => {
     const now = manager.clock.monotonic();
@@ -77,7 +77,7 @@ function ownJobs(manager: Manager, { records, etcd, isAlive }: LeaderParts): rea
     { name: "keys", pauseMs: checkKeysEveryMs, run: turnKeys },
     { name: "CA", pauseMs: checkKeysEveryMs, run: () => manager.rotation.turnCa() },
     { name: "tokens", pauseMs: 60_000, run: () => removeExpiredTokens(manager.store, manager.clock.now()) },
-    // etcd refuses steps for some seconds after each change of its members, and a user waits for them.
+    // etcd rejects membership changes for a few seconds after each one. Retry fast: a user is waiting.
     { name: "members of etcd", pauseMs: checkMembersEveryMs, longestPauseMs: 1000, run: followRoles },
   ];
 }

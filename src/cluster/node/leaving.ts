@@ -4,7 +4,7 @@ import { ownDrivers } from "../manager/records.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** Throws CLUSTER_IN_USE if containers of this host are on the cluster's networks, or if the cluster would end. */
+/** Throws CLUSTER_IN_USE if local containers use cluster networks or this is the last manager. */
 export function refuseToLeave(
   controller: Controller | undefined,
   isLastManager: boolean,
@@ -25,7 +25,7 @@ export function refuseToLeave(
   throw refusal(`this is its last manager, and the cluster ends with it${advice}`);
 }
 
-/** Tells this host's plugins that the other hosts are gone. It waits for no plugin, and logs what they keep. */
+/** Notifies plugins in the background that the other hosts are gone. Logs leaked allocations. */
 export function tellPluginsOfEnd(
   controller: Controller | undefined,
   records: NodeRecords,
@@ -48,7 +48,7 @@ function networksOfPlugins({ networks }: NodeRecords): readonly string[] {
     .map(({ name }) => name);
 }
 
-/** Deletes the cluster's networks from this host, with their endpoints. */
+/** Deletes all cluster networks and their endpoints from this host. */
 export async function deleteClusterNetworks(controller: Controller | undefined): Promise<void> {
   for (const network of clusterNetworksOf(controller)) {
     for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
@@ -56,7 +56,7 @@ export async function deleteClusterNetworks(controller: Controller | undefined):
   }
 }
 
-/** Returns the cluster's networks that this host has. */
+/** Returns the cluster networks that exist on this host. */
 export function clusterNetworksOf(controller: Controller | undefined): readonly Network[] {
   return controller?.networks().filter((network) => network.info().scope === "global") ?? [];
 }

@@ -16,28 +16,29 @@ import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
 import { Joined, type NodeFacts, RecordChanges, silenceMs } from "../protocol.ts";
 import type { Admission, ManagerAddress } from "./member-record.ts";
 
-/** How long a node waits for a manager's certificate, and for each answer, in ms. */
+/** Timeout for fetching the CA certificate and for each RPC. */
 const timeoutMs = 10_000;
 
-/** How a node's daemon speaks to the managers. */
+/** Settings for a daemon's manager client. */
 export interface ClientSettings {
-  /** The id by which managers tell a node from its clone. */
+  /** The daemon instance ID, which managers use to detect clones. */
   readonly daemon: string;
-  /** The cluster's setting, in ms. */
+  /** The cluster's heartbeat timeout, in ms. */
   readonly heartbeatTimeout: number;
 }
 
 /**
- * Returns how long a node waits on its kept connection, in ms. After a cut, a new connection is faster than TCP's next attempt. But a
- * manager of thousands of nodes can be slow, and thousands of new connections would make it slower. Such a cluster has a longer timeout.
+ * Returns the request timeout for the keep-alive connection, in ms. After a partition, reconnecting is faster
+ * than waiting for a TCP retransmit. But mass reconnects would further slow a busy manager, so this scales
+ * with the heartbeat timeout, which is longer in large clusters.
  */
 function patienceFor(heartbeatTimeout: number): number {
   return Math.min(Math.max(3000, (heartbeatTimeout * 3) / 8), 30_000);
 }
 
 /**
- * Lets this node join the cluster of a join token. The node sends the token only to a machine that has proved to be a
- * manager of this cluster. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED, MANAGER_UNREACHABLE, CERTIFICATE_REJECTED and
+ * Joins a cluster. The token is sent only after the server has authenticated as one of that cluster's
+ * managers. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED, MANAGER_UNREACHABLE, CERTIFICATE_REJECTED or
  * NOT_A_MANAGER.
  */
 export async function joinCluster(
@@ -54,16 +55,16 @@ export async function joinCluster(
   return { cluster: Cluster, node: Node, credentials: { certificate: Certificate, key, ca } };
 }
 
-/** A node's connection to a manager. The methods throw the errors of the manager, and those of Connection.send(). */
+/** RPC client for one manager. Methods propagate manager and `Connection.send()` errors. */
 export class ManagerClient implements ManagerCaller {
   readonly #connection: Connection;
-  /** For the requests that come every second. A TLS handshake for each would cost the manager too much. */
+  /** Keep-alive connection for frequent RPCs, to spare the manager a TLS handshake on each. */
   readonly #kept: Connection;
   readonly #clock: Clock;
   readonly #daemon: string;
   readonly #patienceMs: number;
 
-  /** `isRemoved` says which managers were removed from the cluster. */
+  /** `isRemoved` identifies managers that were removed from the cluster. */
   constructor(
     { host, port }: ManagerAddress,
     credentials: NodeCredentials,
@@ -86,8 +87,9 @@ export class ManagerClient implements ManagerCaller {
   }
 
   /**
-   * Yields the records that the node lacks, and then each change. `Known` is as in RecordsRequest. Ends when the node is removed or its certificate expires;
-   * the next call gives the reason. Throws MANAGER_UNREACHABLE after {@link silenceMs} without a sign of life.
+   * Yields the records missing from `Known` (see RecordsRequest), then each change. Ends if the node is
+   * removed or its certificate expires; the next call throws the reason. Throws MANAGER_UNREACHABLE after
+   * {@link silenceMs} without data.
    */
   async *records(signal: AbortSignal, Known = ""): AsyncIterable<RecordChanges> {
     const end = new AbortController();
@@ -102,13 +104,13 @@ export class ManagerClient implements ManagerCaller {
     }
   }
 
-  /** Opens the connection that the manager has asked for with `ticket`. */
+  /** Opens the dial-back connection that the manager requested with `ticket`. */
   async dialBack(ticket: string, signal: AbortSignal): Promise<Duplex> {
     const Path = dialBackPath.replace("{reference}", ticket);
     return (await this.#connection.upgrade({ Method: "POST", Path, token: this.#daemon }, signal)).connection;
   }
 
-  /** Yields the chunks of an answer. An empty line is a chunk too, so the manager is heard even without a change. */
+  /** Applies an idle timeout to a response. Empty keep-alive lines reset it too. */
   async *#heard(chunks: AsyncGenerator<Buffer>): AsyncGenerator<Buffer> {
     for (;;) {
       const next = await this.#inTime(chunks.next());
@@ -134,7 +136,10 @@ function requestOf({ method, path }: ManagerRoute<never>, Body: unknown, referen
   return { Method: method, Path: path.replace("{reference}", reference), ...compact({ Body }) };
 }
 
-/** Throws MANAGER_UNREACHABLE if the manager is silent for `answerWithinMs`, besides the errors of Connection.send() and {@link read}. */
+/**
+ * Sends a request and parses the response. Throws MANAGER_UNREACHABLE after `answerWithinMs`, or any error
+ * from `Connection.send()` or {@link read}.
+ */
 async function answerOf<T>(
   connection: Connection,
   request: ApiRequest,
@@ -144,7 +149,7 @@ async function answerOf<T>(
   const signal = AbortSignal.timeout(answerWithinMs);
   try {
     const text = await connection.text(await connection.send(request, signal), signal);
-    return schema === undefined ? (undefined as T) : read(text, schema); // a route without a schema has the answer void
+    return schema === undefined ? (undefined as T) : read(text, schema); // routes without a schema return void
   } catch (cause) {
     if (!isWeftError(cause, "ABORTED")) throw cause;
     const message = `the manager did not answer within ${answerWithinMs / 1000} s: the request may have been carried out or not`;
@@ -152,7 +157,7 @@ async function answerOf<T>(
   }
 }
 
-/** Throws INVALID_RESPONSE. The error has no cause, because the cause would quote the answer, which may have secrets. */
+/** Throws INVALID_RESPONSE with no cause attached, as that could quote secrets from the response. */
 function read<T>(text: string, schema: z.ZodType<T>): T {
   try {
     return schema.parse(parseForeignJson(text));

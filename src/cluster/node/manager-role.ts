@@ -16,20 +16,23 @@ import { type EtcdRecord, etcdOf, type ManagerAddress } from "./member-record.ts
 import { notInCluster } from "./node-records.ts";
 import { nextStep } from "./role-state.ts";
 
-/** How long a leader that ends goes on after its goodbye, in ms, so that the nodes get the last records. */
+/** How long a stopping leader lingers so that nodes receive its final updates. */
 const lastRecordsMs = 200;
-/** After so long without a quorum, in ms, any machine may connect to etcd. Another manager may have an address that nobody could record. */
+/**
+ * After this long without quorum, etcd's port opens to all hosts, because another manager may have moved to
+ * an address that could not be recorded.
+ */
 const etcdOpensMs = 30_000;
 
 /**
- * Makes this host a manager while its record says so. role-state.ts decides the steps, and this class takes them. The only manager of
- * a cluster keeps the records in its own store. With a second manager, they move to etcd.
+ * Runs a manager on this host while its node record calls for one. role-state.ts picks each step and this
+ * class executes it. A sole manager uses its local store; adding a second migrates the records to etcd.
  */
 export class ManagerRole {
   readonly #init: ManagerTermInit;
-  /** Absent on a worker. */
+  /** Undefined on a worker. */
   #term: ManagerTerm | undefined;
-  /** Since when {@link etcdPeers} has found no quorum, in ms of the monotonic clock. */
+  /** When {@link etcdPeers} first saw that quorum was lost, in monotonic ms. */
   #noQuorumSince: number | undefined;
   #hasErasedLeftovers = false;
 
@@ -37,7 +40,7 @@ export class ManagerRole {
     this.#init = init;
   }
 
-  /** Undefined on a worker, and until this host's etcd has found a quorum. */
+  /** Undefined on a worker, and until the local etcd reaches quorum. */
   get manager(): Manager | undefined {
     return this.#term?.manager;
   }
@@ -46,12 +49,12 @@ export class ManagerRole {
     return this.#term?.leadership ?? "no quorum";
   }
 
-  /** Opens the records, if this host has them and has not opened them yet. */
+  /** Opens the manager store if this host has one. Idempotent. */
   begin(): void {
     if (this.#init.records.joined.management !== undefined) this.#term ??= new ManagerTerm(this.#init);
   }
 
-  /** Takes the steps towards the role in this host's record. Throws what keeps it from doing so. */
+  /** Moves this host toward its desired role. Throws if a step fails. */
   async keep(): Promise<void> {
     const { own, nodes, joined } = this.#init.records;
     const hasOtherManagers =
@@ -77,7 +80,7 @@ export class ManagerRole {
     }
   }
 
-  /** Follows a change of this host's certificate, of its address, or of the CAs. */
+  /** Applies a change to this host's certificate or address, or to the CAs. */
   async renew(): Promise<void> {
     const { records } = this.#init;
     const { own, joined: member } = records;
@@ -91,7 +94,10 @@ export class ManagerRole {
     await this.#runEtcd();
   }
 
-  /** Returns who may connect to this host's etcd. Undefined if it has none, or if anybody may. Has to be called every few seconds. */
+  /**
+   * Returns the hosts allowed to connect to the local etcd, or undefined if there is no etcd or no
+   * restriction. Must be called every few seconds.
+   */
   etcdPeers(): EtcdPeers | undefined {
     const { records, clock } = this.#init;
     const { own, nodes, member } = records;
@@ -105,11 +111,14 @@ export class ManagerRole {
       hasEtcd && this.leadership === "no quorum" ? (this.#noQuorumSince ?? now) : undefined;
     if (!hasEtcd || now - (this.#noQuorumSince ?? now) >= etcdOpensMs) return undefined;
     const managers = others.flatMap(({ id, address }) => [address, this.manager?.sources.get(id) ?? address]);
-    const usable = managers.filter((one) => isIP(one) !== 0 && !one.includes("%")); // a socket may name no address, or one with a zone
+    const usable = managers.filter((one) => isIP(one) !== 0 && !one.includes("%")); // socket addresses can be empty or have a zone
     return { port: etcdPort(member.manager.port), managers: usable.map(parseAddress) };
   }
 
-  /** Acts on this host's own goodbye, if this host is the leader: there may be no other manager to do it. Throws the store's errors. */
+  /**
+   * Has a stopping leader process its own shutdown notice, since it may be the only manager. Propagates store
+   * errors.
+   */
   async handOver(reason: Goodbye["Reason"]): Promise<void> {
     const { records, clock, features } = this.#init;
     const { manager } = this;
@@ -124,7 +133,7 @@ export class ManagerRole {
     await this.#init.etcd.stop();
   }
 
-  /** Erases the records that a restore has replaced, and those of a restore or a move to etcd that was killed. They have secrets. */
+  /** Erases records left over from a restore or an interrupted etcd migration. They hold secrets. */
   async #eraseLeftovers(): Promise<void> {
     const { records, etcd, ownStores } = this.#init;
     await deleteInPieces(ownStores.spare);
@@ -143,7 +152,7 @@ export class ManagerRole {
     this.#term = undefined;
   }
 
-  /** Prepares the member of etcd that the leader has added for this host. */
+  /** Sets up the etcd member that the leader added for this host. */
   async #joinEtcd(): Promise<void> {
     const { records, etcd } = this.#init;
     const own = this.#own;
@@ -157,7 +166,9 @@ export class ManagerRole {
     });
   }
 
-  /** Starts an etcd cluster with this host alone, and moves the records there. A crash before putMember() leaves them where they were. */
+  /**
+   * Bootstraps a single-member etcd cluster and migrates the records to it. putMember() is the commit point.
+   */
   async #foundEtcd(): Promise<void> {
     const { records, etcd, random, log } = this.#init;
     const certified = await this.#newCertificate();
@@ -176,7 +187,7 @@ export class ManagerRole {
     log.info({}, "the cluster's records are in etcd now");
   }
 
-  /** Makes this host a worker that knows the address of another manager. */
+  /** Erases the manager state and points this host, now a worker, at another manager. */
   async #eraseRecords(): Promise<void> {
     const { records, etcd, ownStores } = this.#init;
     await this.#endTerm();
@@ -188,7 +199,7 @@ export class ManagerRole {
     await records.putMember({ ...records.joined, manager: { ...manager, host }, management: undefined });
   }
 
-  /** Starts this host's etcd, if it has one and knows the other members. */
+  /** Starts the local etcd if it is configured and the node records have arrived. */
   async #runEtcd(): Promise<void> {
     const { records, etcd } = this.#init;
     const held = etcdOf(records.joined);
@@ -221,7 +232,7 @@ export class ManagerRole {
     return management?.listen ?? manager;
   }
 
-  /** Throws NOT_IN_CLUSTER if the record has gone during a step. */
+  /** Throws NOT_IN_CLUSTER if the node record disappeared mid-step. */
   get #own(): NodeRecord {
     const { own } = this.#init.records;
     if (own === undefined) throw notInCluster();

@@ -15,9 +15,8 @@ import { etcdOf } from "./member-record.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import type { ownStores } from "./own-stores.ts";
 
-/** The parts of a node that {@link ManagerTerm} uses. */
 export interface ManagerTermInit extends LeaderParts {
-  /** `used` has the cluster's records until a second manager comes. */
+  /** `used` holds the cluster records until a second manager is added. */
   readonly ownStores: ReturnType<typeof ownStores>;
   readonly etcd: EtcdProcess;
   readonly managers: Managers;
@@ -27,17 +26,17 @@ export interface ManagerTermInit extends LeaderParts {
   readonly probes: HostProbes;
   readonly clock: Clock;
   readonly random: Random;
-  /** Called when the records have been opened in etcd. */
+  /** Called once the etcd store is open. */
   readonly wake: () => void;
 }
 
-/** How often a manager asks the other managers for heartbeats, and how often it asks an etcd that starts, in ms. */
+/** Polling intervals for other managers' heartbeat data and for a starting etcd. */
 const askManagersEveryMs = 1000;
 const askEtcdEveryMs = 200;
-/** How long etcd may take to start and to find a quorum before that counts as a failure, in ms. */
+/** Timeout for etcd to start and reach quorum. */
 const etcdStartMs = 15_000;
 
-/** The time in which this host has the cluster's records: it answers the nodes, watches them, and may lead. */
+/** One stint as a manager: serves and monitors nodes, and takes part in leader election. */
 export class ManagerTerm {
   readonly #init: ManagerTermInit;
   readonly #end = new AbortController();
@@ -45,12 +44,12 @@ export class ManagerTerm {
   #open: { readonly manager: Manager; readonly store: MovableStore } | undefined;
   #server: Awaited<ReturnType<NodeNetwork["serve"]>> | undefined;
   #campaign: Promise<void> | undefined;
-  /** Ends the leader's jobs. Absent unless this manager leads. */
+  /** Stops the leader jobs. Set only while this manager is the leader. */
   #leading: AbortController | undefined;
-  /** Fires when the quorum is lost. */
+  /** Aborted when quorum is lost. */
   #quorum = new AbortController();
 
-  /** Opens the records. A sole manager has them at once, and leads. */
+  /** Opens the store. A sole manager is ready immediately and becomes the leader. */
   constructor(init: ManagerTermInit) {
     this.#init = init;
     this.#jobs = init.jobs.group(this.#end.signal);
@@ -61,7 +60,7 @@ export class ManagerTerm {
     } else this.#campaign = this.#joinElection();
   }
 
-  /** Undefined until this host's etcd has found a quorum. */
+  /** Undefined until the local etcd reaches quorum. */
   get manager(): Manager | undefined {
     return this.#open?.manager;
   }
@@ -71,7 +70,7 @@ export class ManagerTerm {
     return this.#leading === undefined ? "follower" : "leader";
   }
 
-  /** Answers the nodes, as soon as the records are open. Throws the errors of serveManager(). */
+  /** Starts the manager server if the store is open. Propagates errors from serveManager(). */
   async serve(): Promise<void> {
     const { records, network, log } = this.#init;
     const { management, credentials } = records.joined;
@@ -81,12 +80,12 @@ export class ManagerTerm {
     this.#server ??= await network.serve({ manager, credentials, ...management.listen, log, quorum });
   }
 
-  /** Lets the server show another certificate, or trust other CAs. */
+  /** Reloads the server's certificate and trusted CAs. */
   useCredentials(credentials: NodeCredentials): void {
     this.#server?.setTls(serverTls(credentials));
   }
 
-  /** Copies the records to a new etcd, calls `record` to make the move durable, and goes on there. After an error, nothing has moved. */
+  /** Migrates the records to a new etcd, calling `record` to commit. On error nothing changes. */
   async moveToEtcd(record: () => Promise<void>): Promise<void> {
     const target = await this.#openEtcd();
     try {
@@ -106,7 +105,7 @@ export class ManagerTerm {
     await this.#open?.store.close();
   }
 
-  /** Waits until this host's etcd votes and has a quorum. Throws STORE after {@link etcdStartMs}. */
+  /** Waits until the local etcd is a voter with quorum. Throws STORE after {@link etcdStartMs}. */
   async #openEtcd(): Promise<Store> {
     const { etcd, clock, random } = this.#init;
     const end = clock.monotonic() + etcdStartMs;
@@ -124,7 +123,7 @@ export class ManagerTerm {
     }
   }
 
-  /** Tells a manager how far this host's etcd is, while its vote waits for that. Throws STORE, and the errors of Managers.call(). */
+  /** Reports replication progress while an etcd learner. Throws STORE or Managers.call() errors. */
   async #tellProgress(): Promise<void> {
     const { records, etcd, managers } = this.#init;
     const membership = records.own?.membership;
@@ -152,7 +151,7 @@ export class ManagerTerm {
     const manager = new Manager(store, clock, random, features);
     this.#open = { store, manager };
     this.#watchNodes(manager);
-    // A record that a feature cannot read must not keep the daemon from starting. Only the daemon can restore a backup.
+    // An unreadable record must not block startup, since restoring a backup needs a running daemon.
     for (const feature of features)
       void this.#jobs.add("the manager's records").retry({ pauseMs: 1000 }, () => {
         const stop = feature.watchRecords?.(manager);
@@ -160,7 +159,7 @@ export class ManagerTerm {
       });
   }
 
-  /** Begins or ends the leader's jobs, and ends the nodes' streams when the quorum is lost. */
+  /** Starts or stops the leader jobs, and closes record streams when quorum is lost. */
   #follow(leadership: Leadership): void {
     if (leadership === "no quorum") this.#quorum.abort();
     else if (this.#quorum.signal.aborted) this.#quorum = new AbortController();
@@ -173,7 +172,7 @@ export class ManagerTerm {
     }
   }
 
-  /** Looks at the nodes' heartbeats. A node speaks to one manager, so the managers ask each other. */
+  /** Monitors node liveness. Each node talks to one manager, so managers exchange heartbeat data. */
   #watchNodes(manager: Manager): void {
     const { records, managers, probes, clock } = this.#init;
     const own = records.joined.node;
@@ -193,7 +192,7 @@ export class ManagerTerm {
           .at(id)
           .call(managerRoutes.heard)
           .then((heard) => manager.watch.hearOf(heard, asked))
-          .catch(() => {}); // that manager's nodes turn to another manager
+          .catch(() => {}); // its nodes will fail over
     });
   }
 }

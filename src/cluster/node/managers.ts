@@ -10,7 +10,6 @@ import type { ManagerAddress } from "./member-record.ts";
 import type { ManagerConnection, NodeNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** The parts of a node that {@link Managers} uses. */
 export interface ManagersInit {
   readonly records: NodeRecords;
   readonly network: NodeNetwork;
@@ -19,14 +18,14 @@ export interface ManagersInit {
   readonly gossip: () => EndpointGossip | undefined;
 }
 
-/** How long a node waits for a manager before it asks the next manager too, in ms. */
+/** How long to wait for a manager before also sending the request to the next one. */
 const askNextAfterMs = 1500;
-/** How long a manager may take to say how it is, in ms. */
+/** Timeout for a manager status request. */
 const surveyMs = 3000;
 const workersAtOnce = 8;
 const mostConnections = 64;
 
-/** Whether an error says that a manager cannot answer now. Another manager may answer, or the same manager later. */
+/** Whether an error means the manager is unavailable, so a retry or another manager may succeed. */
 export function isManagerAway(error: unknown): boolean {
   return (
     isWeftError(error) &&
@@ -35,24 +34,24 @@ export function isManagerAway(error: unknown): boolean {
 }
 
 /**
- * A node's way to the cluster's managers. The node stays with one manager until another manager answers first.
+ * A node's failover client for the managers. It sticks with one manager until another responds first.
  *
- * The node talks only to the addresses that its records give for managers, and to the one at which it joined. A manager that answers
- * elsewhere may be behind a worker's relay, which could hold back what the manager says. From there the node fetches the records once.
+ * It only uses recorded manager addresses and the join address. A manager found anywhere else could be
+ * proxied by a worker that withholds updates, so the node only fetches one snapshot from it.
  */
 export class Managers implements ManagerCaller {
   readonly #init: ManagersInit;
-  /** The host of the manager that answered last. */
+  /** The manager host that responded last. */
   #current: string | undefined;
-  /** A host at which a manager has answered, although the records have none there. */
+  /** An unrecorded address at which a manager responded. */
   #unrecorded: string | undefined;
   #stream = new AbortController();
-  /** Counts the choices of workers. */
+  /** Round-robin cursor over workers. */
   #turns = 0;
-  /** The connections by host, and what they were made from. */
+  /** Cached connections by host, and the settings they were created with. */
   readonly #connections = new Map<string, ManagerConnection>();
   #basis = "";
-  /** Tells this daemon from one on a copy of this host. */
+  /** Instance ID that distinguishes this daemon from one on a cloned host. */
   readonly #daemon: Id;
   #cloned: WeftError | undefined;
 
@@ -61,7 +60,7 @@ export class Managers implements ManagerCaller {
     this.#daemon = newId(init.random);
   }
 
-  /** Sends a request to one manager after the other until one answers. The request must do no harm if it arrives twice. */
+  /** Tries each manager in turn until one responds. The request must be idempotent. */
   call<Body, Answer>(
     route: ManagerRoute<never, Body, Answer>,
     body?: Body,
@@ -71,7 +70,7 @@ export class Managers implements ManagerCaller {
     return this.#ask((manager) => manager.call(route, body, reference));
   }
 
-  /** Lets each further {@link call} fail with `error`. A manager would take a clone's words for the node's while the node restarts. */
+  /** Fails all later calls with `error`, so a clone can't pose as the original while it restarts. */
   silenceClone(error: WeftError): void {
     this.#cloned = error;
   }
@@ -83,7 +82,7 @@ export class Managers implements ManagerCaller {
     return this.#connect(this.#hostOf(record));
   }
 
-  /** Yields all records and then each change, from one manager. Ends when the node has turned to another manager. */
+  /** Streams a snapshot and then changes from one manager. Ends on failover. */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
     if (this.#current !== undefined || this.#nodes("manager").length > 1) await this.#search();
     const fetched = await this.#fetchUnrecorded(signal);
@@ -104,17 +103,17 @@ export class Managers implements ManagerCaller {
     }
   }
 
-  /** Whether this node itself has ended the last stream of records. It can connect again at once then. */
+  /** Whether this node closed the last record stream itself, and so can reconnect without backoff. */
   get hasTurned(): boolean {
     return this.#stream.signal.aborted;
   }
 
-  /** Ends the stream of records, so that the node connects again. */
+  /** Closes the record stream to force a reconnect. */
   reconnect(): void {
     this.#stream.abort();
   }
 
-  /** Turns away from a manager that gossip no longer hears, or hears at another address. The stream of records would take much longer to notice. */
+  /** Fails over if gossip reports the manager dead or moved, well before the stream times out. */
   async check(): Promise<void> {
     const isSilent = (node: NodeRecord) =>
       [this.#hostOf(node), this.#outerHostOf(node)].some((host) => host === this.#current) &&
@@ -122,7 +121,7 @@ export class Managers implements ManagerCaller {
     if (this.#nodes("manager").some(isSilent) || this.#movedHosts().length > 0) await this.#search();
   }
 
-  /** Returns the managers that answer. */
+  /** Returns the IDs of the reachable managers. */
   async survey(): Promise<readonly Id[]> {
     const managers = this.#nodes("manager");
     const statuses = await this.#statuses(managers.map((node) => this.#hostOf(node)));
@@ -132,8 +131,8 @@ export class Managers implements ManagerCaller {
   }
 
   /**
-   * Turns to a manager that has restored the cluster from a backup. So a former manager learns that it was replaced. Gossip does not
-   * hear the new manager, because a restore brings new keys.
+   * Switches to a manager that has restored the cluster from a backup. This is how an old manager learns it
+   * was replaced: gossip cannot reach the new one, because a restore changes the keys.
    */
   async followRestore(): Promise<void> {
     const known = this.#init.records.fabric?.restored ?? 0;
@@ -142,7 +141,7 @@ export class Managers implements ManagerCaller {
     if (newer !== undefined) this.#turnTo(newer.host);
   }
 
-  /** Whether a manager of this cluster answers at an address. */
+  /** Whether one of this cluster's managers responds at `host`. */
   async answersAt(host: string): Promise<boolean> {
     const answers = this.#connect(host)
       .call(managerRoutes.status)
@@ -154,8 +153,8 @@ export class Managers implements ManagerCaller {
   }
 
   /**
-   * Turns to a manager at an address that a user has named, and keeps the address. Throws the manager's errors, MANAGER_UNREACHABLE,
-   * and CERTIFICATE_REJECTED for a manager of another cluster; then nothing has changed.
+   * Switches to a user-specified manager address and persists it. Throws manager errors, MANAGER_UNREACHABLE,
+   * or CERTIFICATE_REJECTED for another cluster's manager, leaving the state unchanged.
    */
   async moveTo(manager: ManagerAddress): Promise<void> {
     const { records } = this.#init;
@@ -173,7 +172,7 @@ export class Managers implements ManagerCaller {
     return answer;
   }
 
-  /** Whether a manager at a known host has a quorum. The node turns to that manager. */
+  /** Switches to a known manager that has quorum. Returns false if there is none. */
   async #findQuorum(): Promise<boolean> {
     try {
       await this.#ask(async (manager) => {
@@ -186,11 +185,11 @@ export class Managers implements ManagerCaller {
     }
   }
 
-  /** Looks for a manager with a quorum. If there is none, asks at other hosts: the managers may have moved, or may all have been replaced. */
+  /** Finds a manager with quorum, trying other hosts in case the managers moved or were replaced. */
   async #search(): Promise<void> {
     if (await within(this.#init.clock, askNextAfterMs * this.#hosts().length, this.#findQuorum())) return;
     const silent = this.#someSilent().filter(({ role }) => role === "worker");
-    // A worker that gossip hears may have been promoted meanwhile, so each search asks another one.
+    // A live worker may have been promoted since, so each search tries a different one.
     const workers = this.#nodes("worker");
     const next = workers[this.#turns % workers.length];
     const hosts = [...silent, ...(next === undefined ? [] : [next])].map((node) => this.#hostOf(node));
@@ -199,7 +198,7 @@ export class Managers implements ManagerCaller {
     if (other !== undefined) this.#turnTo(other.host);
   }
 
-  /** Returns the addresses at which gossip hears managers that the records have elsewhere. Gossip can be forged. */
+  /** Returns managers' gossip addresses that differ from the records. These can be forged. */
   #movedHosts(): readonly string[] {
     return this.#nodes("manager").flatMap(({ id, address }) => {
       const heard = this.#init.gossip()?.addressOf(id) ?? address;
@@ -207,7 +206,7 @@ export class Managers implements ManagerCaller {
     });
   }
 
-  /** Returns all records from the host that the records lack, if there is one and it sends them in time. Throws NODE_REMOVED. */
+  /** Tries to fetch one snapshot from the unrecorded manager address. Throws NODE_REMOVED. */
   async #fetchUnrecorded(signal: AbortSignal): Promise<RecordChanges | undefined> {
     const host = this.#unrecorded;
     if (host === undefined) return undefined;
@@ -221,13 +220,13 @@ export class Managers implements ManagerCaller {
       return await within(this.#init.clock, surveyMs, first());
     } catch (error) {
       if (isWeftError(error, "NODE_REMOVED")) throw error;
-      return undefined; // the recorded managers get their turn, and the next search may find the host again
+      return undefined; // fall back to recorded managers; the next search may retry this host
     } finally {
       done.abort();
     }
   }
 
-  /** Returns some nodes that gossip does not hear: all such managers, and other workers each time. */
+  /** Samples the nodes gossip cannot reach: every manager, and a rotating subset of workers. */
   #someSilent(): readonly NodeRecord[] {
     const silent = (role: NodeRecord["role"]) => this.#nodes(role).filter((node) => !this.#isAlive(node));
     const workers = silent("worker");
@@ -238,7 +237,7 @@ export class Managers implements ManagerCaller {
     ];
   }
 
-  /** Returns the status of each host that answers as a manager in time. */
+  /** Requests manager status from each host and returns the responses that arrive in time. */
   async #statuses(hosts: readonly string[]) {
     const statuses = hosts.map(async (host) => ({
       host,
@@ -249,14 +248,17 @@ export class Managers implements ManagerCaller {
         within(
           this.#init.clock,
           surveyMs,
-          status.catch(() => undefined), // no manager answers there
+          status.catch(() => undefined), // not a live manager
         ),
       ),
     );
     return timely.flatMap((status) => status ?? []);
   }
 
-  /** Resolves with the first answer, which may be a refusal. Throws the most telling error if all managers are away. */
+  /**
+   * Resolves with the first response, even a rejection. If no manager is available, throws the most
+   * informative error.
+   */
   async #firstAnswer<T>(
     request: (manager: ManagerConnection) => Promise<T>,
     host: string,
@@ -286,13 +288,14 @@ export class Managers implements ManagerCaller {
     else this.#unrecorded = host;
   }
 
-  /** Returns where a manager may answer, the most promising host first. */
+  /** Returns candidate manager addresses, best first. */
   #hosts(): readonly string[] {
     const { manager, node: own } = this.#init.records.joined;
     const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
     const managers = this.#nodes("manager").sort((a, b) => rank(a) - rank(b));
     const known = managers.map((node) => this.#outerHostOf(node));
-    // Any worker can claim an address, and the join address may be the only way to a manager. So only a former manager's claim counts.
+    // The join address may be the only path to a manager, and any worker can claim an address. Drop it only
+    // if it belongs to a demoted manager.
     const wasDemoted = this.#nodes("worker").some(
       (node) => advertisedAddressOf(node) === manager.host && this.#init.records.isRemoved(node.id),
     );
@@ -310,7 +313,10 @@ export class Managers implements ManagerCaller {
     return address;
   }
 
-  /** A node asks outside WireGuard first. Only there can it hear that it was removed, and only there does a manager tell it from a clone. */
+  /**
+   * Returns the address outside WireGuard, which is tried first. Only there can a node learn that it was
+   * removed, and can a manager tell it from a clone.
+   */
   #outerHostOf(node: NodeRecord): string {
     const host = this.#hostOf(node);
     return host === node.address ? advertisedAddressOf(node) : host;
@@ -330,7 +336,7 @@ export class Managers implements ManagerCaller {
 
   #connect(host: string): ManagerConnection {
     const member = this.#init.records.joined;
-    // A kept connection must not outlive this node's certificate, the CAs, or the other end's role.
+    // Drop cached connections when the certificate, the CAs or the set of managers changes.
     const basis = JSON.stringify([
       member.credentials.certificate,
       member.credentials.ca,
@@ -354,7 +360,7 @@ export class Managers implements ManagerCaller {
   }
 }
 
-/** Returns where this host itself reaches a server that listens on `host`. */
+/** Returns the address for connecting locally to a server that listens on `host`. */
 export function localAddressFor(host: string): string {
   return host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host;
 }

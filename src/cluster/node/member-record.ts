@@ -3,61 +3,60 @@ import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import { NodeCredentials } from "../identity/certificates.ts";
 import { NodeFacts } from "../protocol.ts";
 
-/** The address of a manager. */
 const ManagerAddress = recordOf({ host: z.string(), port: z.number() });
 export type ManagerAddress = z.infer<typeof ManagerAddress>;
 
-/** A manager's member of the etcd cluster. */
+/** A manager's etcd identity. */
 const EtcdRecord = recordOf({
-  /** etcd's id of the member. */
+  /** The etcd member ID. */
   member: z.string(),
   /** The address in the certificate. */
   address: AddressText,
-  /** Both are PEM texts. */
+  /** The certificate and key are PEM-encoded. */
   certificate: z.string(),
   key: z.string(),
 });
 export type EtcdRecord = z.infer<typeof EtcdRecord>;
 
-/** Where a manager has the cluster's records, and where it answers the nodes. */
+/** A manager's storage backend and listen address. */
 const Management = z.discriminatedUnion("store", [
   recordOf({ store: z.literal("own"), listen: ManagerAddress, isInSecondFolder: z.boolean().optional() }), // see ownStores()
   recordOf({ store: z.literal("etcd"), listen: ManagerAddress, etcd: EtcdRecord }),
 ]);
 
-/** Where the other nodes reach a host, and where its tunnels end. */
+/** A host's advertised address and data path (VTEP) address. */
 const ChosenAddresses = NodeFacts.pick({ Address: true, DataAddress: true });
 export type ChosenAddresses = z.infer<typeof ChosenAddresses>;
 
-/** What a node has to know to take part in its cluster after a restart. */
+/** The persisted state a node needs to rejoin its cluster after a restart. */
 export const MemberRecord = recordOf({
   cluster: IdText,
   node: IdText,
   credentials: NodeCredentials,
-  /** Where a manager answers. */
+  /** The address of a known manager. */
   manager: ManagerAddress,
-  /** The address or interface that the user chose with `--advertise-addr`. */
+  /** The `--advertise-addr` value: an address or interface. */
   advertise: z.string().optional(),
-  /** The address or interface that the user chose with `--data-path-addr`. */
+  /** The `--data-path-addr` value: an address or interface. */
   dataPath: z.string().optional(),
   /**
-   * The addresses that this host has chosen, the oldest first. Its record is no source for them, because a thief of its certificate can
-   * change that.
+   * Addresses this host has used, oldest first. Stored locally because the node record could be altered with
+   * a stolen certificate.
    */
   chosen: arrayOf(ChosenAddresses).optional(),
-  /** Set in a cluster with WireGuard: this host's private key in base64, and its UDP port. */
+  /** The local WireGuard private key (base64) and UDP port, if the cluster uses WireGuard. */
   wireguard: recordOf({ privateKey: z.string(), port: z.number() }).optional(),
-  /** Set while the node asks for a new certificate. If the answer is lost, the node has to ask for the same key again. */
+  /** A pending certificate renewal. If the response is lost, the retry must use the same key. */
   renewal: recordOf({ key: z.string(), request: z.string() }).optional(),
-  /** Set while this host has the cluster's records; see role-state.ts. */
+  /** Set while this host runs a manager store; see role-state.ts. */
   management: Management.optional(),
 });
 export type MemberRecord = z.infer<typeof MemberRecord>;
 
-/** What a node gets when it joins. */
+/** The identity and credentials a node receives on joining. */
 export type Admission = Pick<MemberRecord, "cluster" | "node" | "credentials">;
 
-/** Returns this host's member of etcd. Undefined on a worker and on a sole manager. */
+/** Returns this host's etcd identity, or undefined on a worker or sole manager. */
 export function etcdOf({ management }: Pick<MemberRecord, "management">): EtcdRecord | undefined {
   return management?.store === "etcd" ? management.etcd : undefined;
 }

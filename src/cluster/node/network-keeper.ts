@@ -15,20 +15,19 @@ import { clusterIpam, poolIdOf } from "./node-ipam.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { RemoteEndpointsInit } from "./remote-endpoints.ts";
 
-/** The parts of a node that {@link NetworkKeeper} uses. */
 export interface NetworkKeeperInit extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay"> {
   readonly jobs: Jobs;
 }
 
-/** Gives this host's controller the networks of the cluster. */
+/** Reconciles this host's networks with the cluster's network records. */
 export class NetworkKeeper {
   readonly #init: NetworkKeeperInit;
-  /** How often the managers have called back the spare addresses of each network, as far as this node has followed. */
+  /** The last recall counter this node has handled, per network. */
   readonly #recalls = new Map<Id, number>();
   readonly #networkJobs = new Map<Id, Job>();
-  /** Why this host is not equipped for a network. Not every node has to be, so no job fails. */
+  /** Missing prerequisites by network. These don't fail a job: not every node needs every network. */
   readonly #unequipped = new Map<Id, WeftError>();
-  /** The creations that go on in the background, because a plugin can take long to answer. */
+  /** Networks being created in the background, since plugins can be slow. */
   readonly #creations = new Map<Id, Promise<unknown>>();
   readonly #recallJob: Job;
   readonly #mtuJob: Job;
@@ -37,32 +36,32 @@ export class NetworkKeeper {
     this.#init = init;
     this.#recallJob = init.jobs.add("spare addresses");
     this.#mtuJob = init.jobs.add("packet sizes");
-    // After a restart, the node keeps its spare addresses: a node that still lacks addresses calls them back again.
+    // Keep spare addresses across restarts. A node that still needs some will trigger a new recall.
     for (const { id, recalls } of init.records.networks) this.#recalls.set(id, recalls);
   }
 
-  /** Returns why this host lacks a network of the cluster, or still has a removed one. Undefined if all is well. */
+  /** Returns the error, if any, that prevented creating or deleting a network on this host. */
   failureOf(network: Id): unknown {
     return this.#networkJobs.get(network)?.failure ?? this.#unequipped.get(network);
   }
 
-  /** Returns what this host lacks for a network: its configuration network, its parent or its plugin. */
+  /** Returns the error for a network's missing config network, parent interface or plugin. */
   lackOf(network: Id): WeftError | undefined {
     return this.#unequipped.get(network);
   }
 
-  /** Resolves when the creation of a network on this host has succeeded or failed. */
+  /** Waits for any background creation of the network to succeed or fail. */
   async settled(network: Id): Promise<void> {
     await this.#creations.get(network);
   }
 
-  /** Creates the networks of the cluster on this host, and deletes those that were removed. Never rejects. */
+  /** Creates missing cluster networks on this host and deletes removed ones. Never rejects. */
   async keepNetworks(): Promise<void> {
     const { records, controller } = this.#init;
     const { own, fabric, networks } = records;
     if (fabric === undefined || own === undefined) return;
     const desired = new Set(networks.map(({ id }) => id));
-    const creating = new Set(this.#creations.keys()); // one that ends below is still not in `present`
+    const creating = new Set(this.#creations.keys()); // snapshot, to stay consistent with `present`
     const present = clusterNetworksOf(controller).filter(({ id }) => !creating.has(id));
     const presentIds = new Set(present.map(({ id }) => id));
     this.#forgetJobs((id) => !desired.has(id) && !presentIds.has(id) && !creating.has(id));
@@ -80,14 +79,14 @@ export class NetworkKeeper {
           creation.finally(() => this.#creations.delete(id)),
         );
     }
-    // A network on too narrow a path still works for small packets, and wherever the path is wide. So it is created anyway.
+    // A low path MTU is only reported: the network still works for small packets and on other paths.
     await this.#mtuJob.attempt(() => {
       const [problem] = narrowOverlays(records);
       if (problem !== undefined) throw new WeftError("INVALID_OPTION", problem);
     });
   }
 
-  /** Returns networks that were removed while this node had addresses, and of which this node has nothing left although the managers do not know it. */
+  /** Returns removed networks that are gone locally but still have addresses assigned here. */
   released(): Id[] {
     const { records, controller } = this.#init;
     const { own, addresses } = records;
@@ -102,7 +101,7 @@ export class NetworkKeeper {
     const { id, name, driver } = network;
     if (!records.all(networkTable).has(id)) return;
     try {
-      // As with Docker, a plugin knows the hosts before its first network.
+      // As in Docker, plugins get node discovery events before their first network.
       if (!ownDrivers.includes(driver))
         await controller.drivers.discover(records.hosts, [await controller.drivers.network(driver)]);
       await controller.createNetwork(driver, name, networkOptions(network));
@@ -116,7 +115,7 @@ export class NetworkKeeper {
   }
 
   async #delete(network: Network): Promise<void> {
-    // The operator has removed the network by force, and another network may wait for its name.
+    // The network was force-removed, and a new one may be waiting to reuse its name.
     if (this.#init.records.all(retiredTable).has(network.id))
       for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
     if (network.joined)
@@ -142,7 +141,7 @@ export class NetworkKeeper {
     }
   }
 
-  /** Gives back the spare addresses that the managers have called back. After an error, the next call tries again. */
+  /** Releases spare addresses that the managers have recalled. Retried on the next call on error. */
   async #followRecalls(): Promise<void> {
     for (const network of this.#init.records.networks) {
       const { id, recalls } = network;
@@ -152,7 +151,7 @@ export class NetworkKeeper {
   }
 }
 
-/** Returns an error with advice if it says that this host is not equipped for a network. */
+/** Returns an actionable error if `cause` is a missing prerequisite on this host. */
 function asLack({ configFrom }: ClusterNetwork, cause: unknown): WeftError | undefined {
   if (isWeftError(cause, "DRIVER_NOT_FOUND") || isWeftError(cause, "PARENT_MISSING")) return cause;
   if (!isWeftError(cause, "NETWORK_NOT_FOUND")) return undefined;
@@ -174,7 +173,7 @@ function networkOptions(network: ClusterNetwork) {
     ipam: { driver: clusterIpam },
     pools: poolsOf(network).map((pool) => ({
       ...pool,
-      // A bridge would take the auxiliary address DefaultGatewayIPv4 as its containers' gateway, and each host has its own.
+      // A bridge would use the DefaultGatewayIPv4 aux address as its gateway, but each host has its own.
       ...(network.driver === "overlay" && { auxAddresses: {} }),
       poolId: poolIdOf(id, pool.pool),
       data: {},
@@ -183,7 +182,7 @@ function networkOptions(network: ClusterNetwork) {
   } satisfies NetworkOptions;
 }
 
-/** Says for each overlay network why the way between the nodes is too narrow for it. */
+/** Returns a warning for each overlay network that the path MTU is too small for. */
 export function narrowOverlays({ own, nodes, networks }: NodeRecords): string[] {
   if (own === undefined) return [];
   const underlay = { vtep: own.vtep, mtu: mtuBetween(nodes) };

@@ -12,12 +12,11 @@ import type { Managers } from "./managers.ts";
 import { etcdOf } from "./member-record.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** The parts of a node that {@link NodeCertificate} uses. */
 export interface NodeCertificateInit {
   readonly records: NodeRecords;
   readonly managers: Managers;
   readonly role: ManagerRole;
-  /** Its failure says whether a thief has renewed the certificate. */
+  /** Fails with CERTIFICATE_REPLACED if someone else has renewed this node's certificate. */
   readonly heartbeats: Job;
   readonly clock: Clock;
 }
@@ -25,11 +24,11 @@ export interface NodeCertificateInit {
 /** Keeps this node's certificate current. */
 export class NodeCertificate {
   readonly #init: NodeCertificateInit;
-  /** The last revision of the CAs for which this node has a certificate. */
+  /** The latest CA revision for which this node has a certificate. */
   casRevision = 0;
-  /** When this node needs a new certificate, in ms since 1970. */
+  /** When renewal is due, in Unix ms. */
   #renewal = 0;
-  /** What this node's certificates were last compared with. */
+  /** The inputs to the last certificate check. */
   #basis: object | undefined;
 
   constructor(init: NodeCertificateInit) {
@@ -37,8 +36,8 @@ export class NodeCertificate {
   }
 
   /**
-   * Trusts the CAs that the cluster has now. Gets a new certificate if the node's certificate is old, of a former CA or role, or if
-   * a thief has renewed it. Throws the errors of the store and of a manager.
+   * Updates the trusted CAs, and renews the certificate if it is due, has an outdated CA or role, or was
+   * superseded using a stolen key. Propagates store and manager errors.
    */
   async keep(): Promise<void> {
     const { clock, records, heartbeats, managers, role } = this.#init;
@@ -59,7 +58,8 @@ export class NodeCertificate {
       !isReplaced &&
       clock.now() < renewalTime(certificate) &&
       (own === undefined || (isSignedBy(certificate, ca) && roleIn(certificate) === own.role));
-    // The CAs come first. A thief's heartbeats may have let the managers go on, and they already have certificates of the new CA then.
+    // Update the CAs first. Forged heartbeats may have advanced the rotation, in which case managers already
+    // present certificates from the new CA.
     if (ca !== member.credentials.ca)
       await records.putMember({ ...records.joined, credentials: { ...member.credentials, ca } });
     const credentials = { ...(isCurrent ? member.credentials : await this.#renew()), ca };
@@ -67,7 +67,7 @@ export class NodeCertificate {
     await role.renew();
     if (!isCurrent) {
       heartbeats.succeed();
-      managers.reconnect(); // the stream of records has the former key
+      managers.reconnect(); // the record stream still uses the old key
     }
     this.#basis = basis;
     this.casRevision = cas?.revision ?? 0;
@@ -78,7 +78,7 @@ export class NodeCertificate {
     const { records, role, managers } = this.#init;
     const renewal = records.joined.renewal ?? (await createSigningRequest());
     if (records.joined.renewal === undefined) await records.putMember({ ...records.joined, renewal });
-    // A manager signs its own. If it has expired, because the host was off for long, no connection works any more.
+    // A manager signs its own, since it could not connect if the certificate expired while it was off.
     const { Certificate } = await (role.manager?.authority.renew(
       { id: records.joined.node },
       renewal.request,

@@ -29,25 +29,25 @@ import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
 import { summarise, withoutNested } from "./summarise.ts";
 
-/** Read once: the memory of a virtual machine may change all the time, and all nodes would hear of each change. */
+/** Read once, because a VM's memory can change constantly and each change would reach all nodes. */
 const machine = { architecture: hostArchitecture, memory: totalmem(), cpus: availableParallelism() };
 
-/** The parts of a host that {@link nodeFacts} asks. */
+/** The sources {@link nodeFacts} reads from. */
 export interface FactSources {
   readonly facts: HostFacts;
-  /** Default: the machine's own. */
+  /** Defaults to the real host network. */
   readonly network?: NodeNetwork;
   /** The name servers in the daemon's configuration. */
   readonly nameservers?: readonly IpAddress[];
-  /** Without it, the host's own networks and sandboxes are left out. */
+  /** If omitted, local networks and sandboxes are not reported. */
   readonly controller?: Pick<Controller, "networks" | "sandboxes">;
-  /** Without them, all overlay networks are left out. */
+  /** If omitted, no overlay networks are reported. */
   readonly records?: Pick<NodeRecords, "networks">;
 }
 
 /**
- * Returns what this host tells the managers about itself. It prefers the oldest of the addresses that it has chosen before, so it comes
- * back from an address that it took while a link was down. Throws INVALID_OPTION.
+ * Collects the node info to send to the managers. Prefers the oldest previously used address, so that a node
+ * returns to it after temporarily losing a link. Throws INVALID_OPTION.
  */
 export async function nodeFacts(
   sources: FactSources,
@@ -56,8 +56,8 @@ export async function nodeFacts(
   const { facts, network = socketNetwork } = sources;
   const own = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
   const kept = (kind: keyof ChosenAddresses) => chosen.flatMap((one) => own.get(one[kind]) ?? []).at(0);
-  const other = management === undefined ? manager?.host : undefined; // a manager's own address says nothing
-  // With WireGuard, the advertised address may be that of a router which forwards the port.
+  const other = management === undefined ? manager?.host : undefined; // routing to itself would not help
+  // With WireGuard, the advertised address may belong to a port-forwarding router.
   const ofRouter =
     wireguard && advertise && isIP(advertise) && !own.has(parseAddress(advertise))
       ? parseAddress(advertise)
@@ -86,7 +86,7 @@ export async function nodeFacts(
   };
 }
 
-/** Returns where other machines may reach this host. The address of the other family lets a node with only that one in. */
+/** Returns candidate WireGuard endpoints, covering both families for single-stack peers. */
 function outerAddresses(facts: HostFacts, own: IpAddress, ofRouter: IpAddress | undefined): IpAddress[] {
   const ofOtherFamily = facts.wayOut(isIpv4(own) ? 6 : 4)?.source;
   return [
@@ -97,8 +97,8 @@ function outerAddresses(facts: HostFacts, own: IpAddress, ofRouter: IpAddress | 
 }
 
 /**
- * Returns what overlay networks have to avoid on this host. That includes its other networks, and each overlay network that still has
- * containers here although a restore has taken it from the managers' records.
+ * Returns the prefixes that new overlay networks must avoid on this host. Includes local networks, and
+ * overlay networks that were lost in a restore but still have containers here.
  */
 function usedOf({ facts, nameservers = [], controller, records }: FactSources): NodeFacts["Used"] {
   const { taken, routed } = usedPrefixes(facts, nameservers);
@@ -106,7 +106,7 @@ function usedOf({ facts, nameservers = [], controller, records }: FactSources): 
   const pools = (controller?.networks() ?? [])
     .filter((network) => network.info().scope === "local" || (network.joined && isForgotten(network.id)))
     .flatMap((network) => network.info().pools.map(({ pool }) => pool))
-    .filter((pool) => lengthOf(pool) > 0); // a network without IPAM has all addresses
+    .filter((pool) => lengthOf(pool) > 0); // networks without IPAM have a /0 pool
   const named = controller === undefined ? [] : machinesOutside(controller);
   return {
     taken: summarise(withoutNested(taken), mostUsedPrefixes),
@@ -114,7 +114,7 @@ function usedOf({ facts, nameservers = [], controller, records }: FactSources): 
   };
 }
 
-/** Returns the machines that this host's sandboxes name. An address of a network is a container's, and no news to the managers. */
+/** Returns the external hosts that local sandboxes refer to, excluding container addresses. */
 function machinesOutside(controller: Pick<Controller, "networks" | "sandboxes">): readonly Prefix[] {
   const subnets = controller
     .networks()
@@ -127,10 +127,10 @@ function machinesOutside(controller: Pick<Controller, "networks" | "sandboxes">)
     .map(addressPrefix);
 }
 
-/** How many choices of addresses a node remembers. */
+/** Number of previous address choices a node remembers. */
 const mostChoices = 4;
 
-/** Returns {@link MemberRecord.chosen} after the host has told `facts`. */
+/** Returns {@link MemberRecord.chosen} updated with the addresses just reported. */
 export function withChoice(
   chosen: readonly ChosenAddresses[],
   { Address, DataAddress }: NodeFacts,
@@ -140,9 +140,8 @@ export function withChoice(
 }
 
 /**
- * Returns the address at which the other nodes reach this host. `wanted` is what the user chose: an address of this host,
- * or the name of a link of this host. Without a choice, the result is the address from which the host reaches `manager`, or the host's
- * only address. Throws INVALID_OPTION.
+ * Picks the address to advertise. `wanted` is a user-specified local address or interface name. Defaults to
+ * the source address for reaching `manager`, or the host's only address. Throws INVALID_OPTION.
  */
 async function chooseOwnAddress(
   facts: HostFacts,
@@ -163,7 +162,7 @@ async function chooseOwnAddress(
   );
 }
 
-/** Returns the addresses of the host's links to other machines. */
+/** Returns the addresses on the host's external interfaces. */
 function addressesToOthers(facts: HostFacts): readonly IpAddress[] {
   const links = new Set(facts.hostSubnets().flatMap(({ link }) => link ?? []));
   links.delete(wireguardLink);
@@ -172,7 +171,7 @@ function addressesToOthers(facts: HostFacts): readonly IpAddress[] {
     .filter((one) => !isLinkLocal(one));
 }
 
-/** Returns the MTU in bytes of the link with one of this host's addresses. */
+/** Returns the MTU of the link that has the given local address. */
 export function linkMtuOf(facts: HostFacts, address: IpAddress): number {
   const links = new Set(facts.hostSubnets().flatMap(({ link }) => link ?? []));
   const link = [...links].find((name) => facts.addressesOn(name).some((one) => addressPart(one) === address));
@@ -181,10 +180,10 @@ export function linkMtuOf(facts: HostFacts, address: IpAddress): number {
 }
 
 const ethernetMtu = 1500;
-/** The headers of IPv6, UDP and WireGuard, and its authentication tag, in bytes. Over IPv4, the 20 spare ones leave room for PPPoE. */
+/** IPv6, UDP and WireGuard headers plus the auth tag. On IPv4, the 20 spare bytes cover PPPoE. */
 const wireguardBytes = 40 + 8 + 16 + 16;
 
-/** Returns the MTU in bytes for WireGuard on the link with one of this host's addresses. On a very narrow link, the kernel sends fragments. */
+/** Returns the WireGuard MTU for the link with `address`. Very low link MTUs cause fragmentation. */
 export function wireguardMtuOf(facts: HostFacts, address: IpAddress): number {
   return Math.max(leastMtu.ipv6, linkMtuOf(facts, address) - wireguardBytes);
 }
@@ -200,10 +199,10 @@ function readWanted(facts: HostFacts, wanted: string): IpAddress {
   );
 }
 
-/** Asks the kernel from which address it would send to a host. Sends nothing. Returns undefined if there is no way. */
+/** Returns the source address for reaching `host`, or undefined if unroutable. Sends no packets. */
 async function sourceTo(host: string): Promise<IpAddress | undefined> {
   try {
-    const { address, family } = await lookup(host, { verbatim: false }); // IPv4 first, as most clusters have
+    const { address, family } = await lookup(host, { verbatim: false }); // most clusters use IPv4
     const socket = createSocket(family === 6 ? "udp6" : "udp4");
     try {
       socket.connect(1, address);
@@ -213,6 +212,6 @@ async function sourceTo(host: string): Promise<IpAddress | undefined> {
       socket.close();
     }
   } catch {
-    return undefined; // the join reports that the manager cannot be reached
+    return undefined; // join reports the unreachable manager
   }
 }

@@ -9,33 +9,33 @@ import type { NodeRecords } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
 import { type Quorum, type QuorumParts, quorumOf } from "./quorum.ts";
 
-/** How a host's part in its cluster is. */
+/** Cluster health as seen from one node. */
 export interface NodeHealth {
   /** The number of nodes in the cluster. */
   readonly nodes: number;
-  /** The host names of the nodes that gossip does not hear. */
+  /** Hostnames of the nodes that gossip cannot reach. */
   readonly silent: readonly string[];
-  /** The nodes that take no tasks or have a warning. A worker knows only of itself. */
+  /** Nodes that are not ready or have a warning. A worker only knows about itself. */
   readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
-  /** What a replacement of the CA waits for. Undefined if none is under way, and on a worker. */
+  /** Nodes blocking CA rotation. Undefined on a worker or if no rotation is in progress. */
   readonly awaitedByCa: readonly AwaitedNode[] | undefined;
-  /** How many entries of gossip did not count since the daemon's start. */
+  /** Number of gossip entries rejected since the daemon started. */
   readonly droppedEntries: number;
-  /** The networks for which this host is not equipped. A job fails for each other network that it lacks. */
+  /** Networks missing a local prerequisite. Other missing networks show up as failed jobs. */
   readonly unequipped: readonly AbsentNetwork[];
   readonly quorum: Quorum;
-  /** The ways to the nodes that answer. */
+  /** Network paths to the live nodes. */
   readonly paths: readonly NodePath[];
   readonly isManager: boolean;
-  /** How this node reaches the others by WireGuard. Empty without it. */
+  /** WireGuard peer statuses. Empty if the cluster does not use WireGuard. */
   readonly wireguard: readonly PeerStatus[];
-  /** The host's subnets that overlap that of WireGuard. A join refuses them, so they have appeared later. */
+  /** Host subnets that overlap the WireGuard subnet. Join rejects these, so they were added later. */
   readonly hiddenSubnets: readonly Prefix[];
-  /** What the other nodes have said that they use. */
+  /** Prefixes that the other nodes report as in use. */
   readonly usedByOthers: readonly (UsedPrefixes & { readonly hostname: string })[];
 }
 
-/** Checks the tunnels' ports, the managers and the ways to the other nodes anew, which can take some seconds. */
+/** Rechecks tunnel ports, manager quorum and paths to other nodes. Can take several seconds. */
 export async function healthOf(
   parts: QuorumParts,
   host: {
@@ -64,7 +64,7 @@ export async function healthOf(
   };
 }
 
-/** Returns what the other nodes have said that they use. */
+/** Returns the prefixes that the other nodes report as in use. */
 export function usedByOthers({ nodes, member }: NodeRecords): NodeHealth["usedByOthers"] {
   return nodes
     .filter(({ id }) => id !== member?.node)

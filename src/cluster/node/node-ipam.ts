@@ -15,45 +15,44 @@ import type { AddressLease, AddressRequest, IpamDriver, PoolId } from "../../ipa
 import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import type { Addresses, AddressesRequest } from "../protocol.ts";
 
-/** This node's addresses in one subnet of a cluster's network, as the node's store keeps them. */
+/** The persisted record of this node's addresses in one subnet of a cluster network. */
 export const HeldAddresses = recordOf({
-  /** The host's own address, which is the gateway of its sandboxes. */
+  /** The host's address, which its sandboxes use as their gateway. */
   host: AddressText.optional(),
-  /** All addresses that the manager gave to this node: the host's, those in use, and the spare ones. */
+  /** Every address assigned to this node: the host's, those in use, and spares. */
   all: arrayOf(AddressText),
-  /** The revision of the manager's last answer. Absent if there was none. */
+  /** Revision of the manager's last response, if any. */
   revision: z.number().optional(),
 });
 export type HeldAddresses = z.infer<typeof HeldAddresses>;
 
-/** What a {@link NodeIpam} needs of others. */
 export interface NodeIpamParts {
-  /** Asks a manager for addresses. Throws MANAGER_UNREACHABLE and the manager's errors. */
+  /** Requests addresses from a manager. Throws MANAGER_UNREACHABLE or manager errors. */
   readonly ask: (network: Id, request: AddressesRequest) => Promise<Addresses>;
-  /** Whether the managers keep an address for an owner whose endpoint may be on any node. */
+  /** Whether the address is fixed, that is, reserved for an owner that can move between nodes. */
   readonly isFixed?: (network: Id, address: IpAddress) => boolean;
-  /** Whether the host has exposed a network to its own programs. */
+  /** Whether the network is exposed to host processes. */
   readonly isExposed?: (network: Id) => boolean;
-  /** Resolves when the addresses in the node's store may be used. */
+  /** Resolves once the locally stored addresses are safe to use. */
   readonly untilUsable?: () => Promise<void> | undefined;
-  /** Writes the record of a pool to the node's store. Undefined deletes it. */
+  /** Persists a pool's record, or deletes it if undefined. */
   readonly save: (pool: PoolId, record: HeldAddresses | undefined) => Promise<void>;
-  /** Reports that the spare addresses could not be filled up, which the next request tries again. */
+  /** Called when refilling the spare addresses fails. The next allocation retries. */
   readonly onError: (error: unknown) => void;
 }
 
-/** The name of the IPAM driver of the cluster's networks. */
+/** Name of the IPAM driver for cluster networks. */
 export const clusterIpam = "cluster";
-/** A node asks for more addresses when fewer than this number are spare. */
+/** Low watermark: below this many spare addresses, the node requests more. */
 const fewSpare = 2;
-/** How many addresses are spare after a node has asked for more. */
+/** Number of spare addresses to refill to. */
 const enoughSpare = 4;
-/** A node gives spare addresses back when it has more than this number. */
+/** High watermark: above this many spare addresses, the node releases some. */
 const manySpare = 16;
 
 /**
- * The IPAM driver of the cluster's networks on one node. The manager gives the node a few addresses ahead, so that a sandbox
- * starts without asking anyone, also while no manager can be reached.
+ * The node-side IPAM driver for cluster networks. It prefetches a few addresses from the manager, so that
+ * sandboxes start without an RPC, even when no manager is reachable.
  */
 export class NodeIpam implements IpamDriver {
   readonly name = clusterIpam;
@@ -62,28 +61,28 @@ export class NodeIpam implements IpamDriver {
   readonly #parts: NodeIpamParts;
   readonly #pools = new Map<PoolId, HeldAddresses>();
   readonly #used = new Map<PoolId, Set<IpAddress>>();
-  /** Requests to the manager about one pool run one after the other. Otherwise one could give back what another got. */
+  /** Serializes manager requests per pool, so that one cannot release what another just obtained. */
   readonly #requests = new KeyedLock();
   readonly #writes = new KeyedLock();
 
-  /** `records` are those of the last run. */
+  /** `records` is the state persisted by the previous run. */
   constructor(parts: NodeIpamParts, records: Iterable<readonly [PoolId, HeldAddresses]>) {
     this.#parts = parts;
     this.#pools = new Map(records);
   }
 
-  /** Marks the address of an existing endpoint as used. To be called for each one after a restart. */
+  /** Marks an existing endpoint's address as used. Call for each endpoint after a restart. */
   restore(pool: PoolId, address: IpAddress): void {
     this.#usedIn(pool).add(address);
   }
 
-  /** Returns the host's own address in a subnet. Takes one the first time. */
+  /** Returns the host's address in a subnet, allocating it on first use. */
   async hostAddress(pool: PoolId): Promise<InterfaceAddress> {
     const known = this.#recordOf(pool).host;
     if (known !== undefined) return withLength(pool, known);
     const taken = await this.#takeSpare(pool);
     try {
-      // Another call may have been faster.
+      // A concurrent call may have won the race.
       const { host = taken } = await this.#change(pool, (record) => ({
         ...record,
         host: record.host ?? taken,
@@ -94,7 +93,7 @@ export class NodeIpam implements IpamDriver {
     }
   }
 
-  /** The cluster's networks come with their pools. */
+  /** Unsupported: managers allocate the pools for cluster networks. */
   async requestPool(): Promise<never> {
     throw new WeftError(
       "INVALID_OPTION",
@@ -102,9 +101,9 @@ export class NodeIpam implements IpamDriver {
     );
   }
 
-  /** The manager frees the addresses with the network. */
+  /** Drops local state only. The manager frees the addresses when it removes the network. */
   releasePool(pool: PoolId): Promise<void> {
-    // A request that still runs would record the pool again.
+    // Wait for in-flight requests, which would recreate the record.
     return this.#requests.run(pool, () =>
       this.#writes.run(pool, async () => {
         this.#pools.delete(pool);
@@ -128,8 +127,8 @@ export class NodeIpam implements IpamDriver {
   }
 
   /**
-   * Gives back all addresses of a network that no endpoint needs, because other nodes lack some or the network shall go. `held` are
-   * pools in which the manager knows of addresses of this node.
+   * Releases a network's unused addresses, because other nodes need them or the network is being removed.
+   * `held` lists the pools where the manager has addresses recorded for this node.
    */
   async recall(
     network: Id,
@@ -141,17 +140,17 @@ export class NodeIpam implements IpamDriver {
     for (const pool of new Set([...this.#pools.keys(), ...held])) {
       if (partsOf(pool).network !== network) continue;
       const isIdle = !keepsHost && this.#usedIn(pool).size === 0;
-      await this.#giveBack(pool, isIdle ? this.addressesIn(pool) : this.#unused(pool)); // without endpoints, the host needs no address either
+      await this.#giveBack(pool, isIdle ? this.addressesIn(pool) : this.#unused(pool)); // an idle host releases its gateway address too
     }
   }
 
-  /** Returns the addresses that this node uses or keeps as spare ones, also if the manager has given one to another holder. */
+  /** Returns this node's used and spare addresses, including any the manager has reassigned. */
   addressesIn(pool: PoolId): readonly IpAddress[] {
     const { all, host } = this.#recordOf(pool);
     return [...new Set([...all, ...this.#usedIn(pool), ...(host === undefined ? [] : [host])])];
   }
 
-  /** Tells the manager all addresses of this node. Returns the addresses that this node uses although another holder has them. */
+  /** Reports all local addresses to the manager. Returns those that conflict with another holder. */
   async claim(pool: PoolId): Promise<readonly IpAddress[]> {
     await this.#ask(pool, [], 0, true);
     const { all } = this.#recordOf(pool);
@@ -159,8 +158,8 @@ export class NodeIpam implements IpamDriver {
   }
 
   async #giveBack(pool: PoolId, unneeded: readonly IpAddress[]): Promise<void> {
-    // The node forgets the addresses first. If the manager does not hear of it now, it learns it from the next request.
-    for (const one of unneeded) this.#usedIn(pool).add(one); // so that nobody takes them meanwhile
+    // Forget the addresses locally first. If notifying the manager fails, the next request covers it.
+    for (const one of unneeded) this.#usedIn(pool).add(one); // block concurrent allocation
     try {
       await this.#change(pool, ({ host, all, ...record }) => ({
         ...record,
@@ -175,12 +174,12 @@ export class NodeIpam implements IpamDriver {
 
   async #takeSpare(pool: PoolId): Promise<IpAddress> {
     await this.#parts.untilUsable?.();
-    // A request that is under way may bring the last free address. A second one would make the manager call it back.
+    // Wait for any in-flight request. If it gets the last free address, a second would recall it.
     if (this.#spare(pool).length === 0) await this.#requests.run(pool, async () => {});
     try {
       if (this.#spare(pool).length === 0) await this.#ask(pool, [], enoughSpare, true);
     } catch (error) {
-      if (this.#spare(pool).length === 0) throw error; // an earlier request may have brought some
+      if (this.#spare(pool).length === 0) throw error; // an earlier request may have succeeded
     }
     const [spare] = this.#spare(pool);
     if (spare === undefined) throw noAddress(pool);
@@ -191,7 +190,7 @@ export class NodeIpam implements IpamDriver {
   async #takeChosen(pool: PoolId, address: IpAddress): Promise<IpAddress> {
     await this.#parts.untilUsable?.();
     const isTaken = () => this.#usedIn(pool).has(address) || this.#recordOf(pool).host === address;
-    // A fixed address may have moved to another node since this one had it.
+    // A fixed address may since have moved to another node.
     const isOwn = this.#recordOf(pool).all.includes(address) && !this.#isFixed(pool, address);
     if (!isTaken() && !isOwn) await this.#ask(pool, [address], 0, true);
     if (isTaken())
@@ -200,10 +199,7 @@ export class NodeIpam implements IpamDriver {
     return address;
   }
 
-  /**
-   * Asks the manager for chosen addresses, or for so many that `spare` are spare afterwards. `isNeeded` says that an endpoint
-   * waits for them.
-   */
+  /** Requests the `chosen` addresses and refills to `spare`. `isNeeded`: an endpoint is waiting. */
   #ask(pool: PoolId, chosen: readonly IpAddress[], spare: number, isNeeded = false): Promise<void> {
     return this.#requests.run(pool, async () => {
       const { network, subnet } = partsOf(pool);
@@ -250,10 +246,7 @@ export class NodeIpam implements IpamDriver {
     return this.#pools.get(pool) ?? { all: [] };
   }
 
-  /**
-   * Changes the record of a pool. Nobody may use an address before the node's store has it: the node would forget it in a
-   * crash.
-   */
+  /** Updates a pool's record. Persists first, so that a crash cannot lose an address in use. */
   #change(pool: PoolId, change: (record: HeldAddresses) => HeldAddresses): Promise<HeldAddresses> {
     return this.#writes.run(pool, async () => {
       const record = change(this.#recordOf(pool));
@@ -264,7 +257,7 @@ export class NodeIpam implements IpamDriver {
   }
 }
 
-/** Returns the id of a subnet of a cluster's network as a pool. */
+/** Returns the pool ID for a subnet of a cluster network. */
 export function poolIdOf(network: string, subnet: Prefix): PoolId {
   return `${network}/${subnet}`;
 }

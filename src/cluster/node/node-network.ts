@@ -20,10 +20,10 @@ import { type WireguardNetwork, wireguardNetwork } from "../wireguard/wireguard-
 import { type ClientSettings, joinCluster, ManagerClient } from "./manager-client.ts";
 import type { Admission, ManagerAddress, MemberRecord } from "./member-record.ts";
 
-/** What a node asks of a manager; see {@link ManagerClient}. */
+/** The public interface of {@link ManagerClient}. */
 export type ManagerConnection = Pick<ManagerClient, keyof ManagerClient>;
 
-/** How a node reaches the others. Tests replace it by a network in memory. */
+/** A node's network I/O. Tests substitute an in-memory implementation. */
 export interface NodeNetwork extends WireguardNetwork {
   readonly timers: Timers;
   openTransport(address: SocketAddress): Promise<Transport>;
@@ -37,15 +37,15 @@ export interface NodeNetwork extends WireguardNetwork {
   connect(member: MemberRecord, isRemoved: (id: Id) => boolean, settings: ClientSettings): ManagerConnection;
   /** See {@link serveManager}. */
   serve(options: ManagerServerOptions): ReturnType<typeof serveManager>;
-  /** Returns the name by which the other nodes know this host. */
+  /** Returns the hostname reported to the cluster. */
   hostname(): string;
-  /** Whether the program etcd is installed on this host. A manager of several needs it. */
+  /** Whether the etcd binary is installed. Required on managers of a multi-manager cluster. */
   hasEtcd(): boolean;
-  /** Returns this host's etcd, which does not run yet. It keeps its data in `folder`. */
+  /** Creates the local etcd process handle without starting it. Data is stored in `folder`. */
   etcd(folder: string, clock: Clock, jobs: Jobs): EtcdProcess;
 }
 
-/** The network of this machine. */
+/** The production implementation, backed by real sockets. */
 export const socketNetwork: NodeNetwork = {
   ...wireguardNetwork,
   timers: systemTimers,

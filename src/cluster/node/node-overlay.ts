@@ -35,51 +35,47 @@ import { HeldAddresses, NodeIpam, type NodeIpamParts, poolIdOf } from "./node-ip
 import type { NodeRecords } from "./node-records.ts";
 import { notInCluster } from "./node-records.ts";
 
-/** This node's addresses, by the ids of their pools. */
+/** This node's addresses, keyed by pool ID. */
 const heldTable = new Table("held-addresses", HeldAddresses);
 
-/** How long a node waits for the records of a network after a manager has agreed to send them, in ms. */
+/** How long to wait for a network's records after subscribing. */
 const subscribeWithinMs = 2000;
 
-/** The input of {@link NodeOverlay}. */
 export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
   /** The controller's store. */
   readonly store: Store;
   readonly records: NodeRecords;
   readonly clock: Clock;
   readonly random: Random;
-  /** Called when the host cannot get spare addresses, although a manager answers. */
+  /** Called when a reachable manager fails to provide spare addresses. */
   readonly onIpamError: (error: unknown) => void;
-  /** Resolves when the host may use the addresses in its store. */
+  /** Resolves once the locally stored addresses are safe to use. */
   readonly untilUsable: () => Promise<void> | undefined;
-  /** Asks a manager for the records of a network. Throws the manager's errors. */
+  /** Subscribes to a network's records. Propagates manager errors. */
   readonly subscribe: (network: Id) => Promise<void>;
-  /** Return undefined while this host takes no part in a cluster. */
+  /** These return undefined while this host is not in a cluster. */
   readonly gossip: () => EndpointGossip | undefined;
   readonly controller: () => Controller | undefined;
   readonly etcdPeers: () => EtcdPeers | undefined;
   readonly wireguard: () => Wireguard | undefined;
-  /** Returns the error by which a manager refused this host because it was removed from the cluster. */
+  /** Returns the manager's error if this host was removed from the cluster. */
   readonly removal: () => unknown;
-  /** Returns why this host lacks a network of the cluster. */
+  /** Returns why a cluster network could not be created on this host. */
   readonly failureOf: (network: Id) => unknown;
-  /** Called when this host has begun to hear of a network. */
+  /** Called when this host joins a network's gossip. */
   readonly onJoin: (network: Id) => void;
   /** Called when this host may have left its last encrypted network, or has a new epoch. */
   readonly onEncryptionChange: () => void;
 }
 
-/**
- * What this host's controller needs for the cluster's networks: facts for the overlay driver, addresses, and somebody who tells the other
- * nodes about endpoints.
- */
+/** Gives the controller what cluster networks need: overlay facts, IPAM and endpoint publishing. */
 export class NodeOverlay implements OverlayFacts {
   readonly #init: NodeOverlayInit;
-  /** The IPAM driver of overlay networks. */
+  /** The IPAM driver for overlay networks. */
   readonly ipam: NodeIpam;
   readonly peers: IpsecPeers;
   readonly #told = new Map<Id, Announcement>();
-  /** The networks that this host hears of, each by the endpoint or the call of {@link whileHearing} that needs it. */
+  /** Network subscriptions, keyed by the endpoint or {@link whileHearing} call that holds them. */
   readonly #heard = new Map<Id, Id>();
 
   constructor(init: NodeOverlayInit) {
@@ -112,15 +108,15 @@ export class NodeOverlay implements OverlayFacts {
       for (const { address } of leasesOf(store, this.ipam.name, pool)) this.ipam.restore(pool, address);
   }
 
-  /** The endpoints that the other nodes have to hear of. */
+  /** The local endpoints published to other nodes. */
   get told(): ReadonlyMap<Id, Announcement> {
     return this.#told;
   }
 
-  /** Tells the other nodes about the endpoints of this host. */
+  /** The handler that publishes local endpoints to other nodes. */
   get announcer(): HeldHandler {
     const tell = async ({ spec }: HeldObject) => {
-      const announcement = this.#withOwnKey(spec as Announcement); // only announced() makes this type
+      const announcement = this.#withOwnKey(spec as Announcement); // always created by announced()
       checkAnnouncement(announcement);
       this.#told.set(announcement.id, announcement);
       this.#init.gossip()?.tell(announcement);
@@ -170,18 +166,18 @@ export class NodeOverlay implements OverlayFacts {
     return this.#init.wireguard();
   }
 
-  /** Whether this host takes part in an overlay network. */
+  /** Whether this host has joined any overlay network. */
   get isOnAnyNetwork(): boolean {
     return this.#heard.size + this.#told.size > 0;
   }
 
-  /** Whether this host takes part in an encrypted network. */
+  /** Whether this host has joined any encrypted network. */
   get isEncrypting(): boolean {
     const { encrypted } = this.#init.records;
     return encrypted.size > 0 && this.#networksInUse().some((id) => encrypted.has(id));
   }
 
-  /** Gets this host's own addresses in a network, and does what {@link hearOf} does. */
+  /** Allocates the host's addresses in a network and calls {@link hearOf}. */
   async joinNetwork({ id, pools }: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]> {
     this.#refuseRemoved(id);
     const [addresses] = await Promise.all([
@@ -191,10 +187,7 @@ export class NodeOverlay implements OverlayFacts {
     return addresses;
   }
 
-  /**
-   * Hears of a network's other endpoints. Throws NODE_REMOVED if the other nodes would not answer, and NETWORK_NOT_FOUND if the
-   * cluster no longer has the network.
-   */
+  /** Subscribes to a network's remote endpoints. Throws NODE_REMOVED or NETWORK_NOT_FOUND. */
   async hearOf(network: Id, endpoint: Id): Promise<void> {
     this.#refuseRemoved(network);
     this.#heard.set(endpoint, network);
@@ -214,7 +207,7 @@ export class NodeOverlay implements OverlayFacts {
     );
   }
 
-  /** Hears no more of a network that nobody on this host needs any more. */
+  /** Drops an endpoint's subscription, and leaves the network's gossip if it was the last. */
   leaveNetwork({ id }: Pick<DriverNetwork, "id">, endpoint: Id): void {
     this.#heard.delete(endpoint);
     if (this.#networksInUse().includes(id)) return;
@@ -227,10 +220,10 @@ export class NodeOverlay implements OverlayFacts {
     if (records.encrypted.has(id)) onEncryptionChange();
   }
 
-  /** Gives a network's spare addresses back. The routing mesh and an exposed network need the host's own address, even without endpoints. */
+  /** Releases spare addresses. Keeps the host's while the routing mesh or an exposure needs it. */
   recall({ id, subnets }: ClusterNetwork): Promise<void> {
     const { own, addresses } = this.#init.records;
-    // If the manager's answer was lost, this node has addresses without a record of them.
+    // After a lost response, this node may hold addresses it has no local record of.
     const held =
       own !== undefined && addresses.holds(own.id, id)
         ? subnets.map(({ subnet }) => poolIdOf(id, subnet))
@@ -238,7 +231,7 @@ export class NodeOverlay implements OverlayFacts {
     return this.ipam.recall(id, { keepsHost: this.#networksInUse().includes(id), held });
   }
 
-  /** Hears of a network's endpoints on other nodes until `work` has returned. */
+  /** Subscribes to a network's remote endpoints for the duration of `work`. */
   async whileHearing<T>(network: Id, work: () => T): Promise<T> {
     const call = newId(this.#init.random);
     this.#heard.set(call, network);
@@ -251,8 +244,9 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   /**
-   * Asks a manager for a network's records, unless this host gets them. Without them, no endpoint of another node counts. If they are
-   * late, the endpoints are compared again. It does nothing while no manager answers. Throws the other errors of a manager.
+   * Subscribes to a network's manager records, which are needed to validate remote endpoints. If they arrive
+   * late, the endpoints are revalidated. Does nothing if no manager is available; other manager errors are
+   * thrown.
    */
   async follow(network: Id): Promise<void> {
     const { records, clock, subscribe } = this.#init;
@@ -261,7 +255,7 @@ export class NodeOverlay implements OverlayFacts {
       await subscribe(network);
       await waitUntil(clock, { withinMs: subscribeWithinMs, everyMs: 5 }, () => records.follows(network));
     } catch (error) {
-      // The host has to go on without a manager, also with addresses that a restored manager does not know.
+      // Keep working without a manager, even with addresses that a restored manager doesn't know.
       if (!isManagerAway(error)) throw error;
     }
   }
@@ -276,7 +270,7 @@ export class NodeOverlay implements OverlayFacts {
       );
   }
 
-  /** Gossip has one value for each key, and the entries of a driver's table have the same ids on all nodes. */
+  /** Makes a driver table entry's gossip key unique, since its ID is the same on every node. */
   #withOwnKey(announcement: Announcement): Announcement {
     if (announcement.entry === undefined) return announcement;
     const name = `${this.#init.records.member?.node} ${announcement.id}`;
@@ -291,7 +285,7 @@ export class NodeOverlay implements OverlayFacts {
     if (isNew) this.#init.onJoin(network);
   }
 
-  /** Returns the networks that this host hears of, also for endpoints from before a restart. */
+  /** Returns the subscribed networks, including those of endpoints that predate a restart. */
   #networksInUse(): readonly Id[] {
     return [...this.#heard.values(), ...[...this.#told.values()].map(({ network }) => network)];
   }

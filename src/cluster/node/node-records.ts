@@ -28,38 +28,38 @@ const memberTable = new Table("member", MemberRecord);
 const memberKey = "own";
 const copiesFolder = "copies/";
 
-/** The managers' values by their tables and keys. The maps never change, so that each is read only once. */
+/** Replicated records by table and key. The maps are immutable, so each is parsed only once. */
 type Copies = ReadonlyMap<AnyTable, ReadonlyMap<string, unknown>>;
-/** Changed values by the keys in the managers' store. null deletes a value. */
+/** Changes by manager store key. A null value is a deletion. */
 type Changes = readonly (readonly [StoreKey, unknown])[];
 
 const noCopies: ReadonlyMap<string, unknown> = new Map();
 
 /**
- * What a node keeps in its own store: its membership, and a copy of the managers' records that it gets. With them the node goes on
- * while no manager can be reached.
+ * A node's persisted cluster state: its membership and its replica of the manager records. This lets the node
+ * keep working when no manager is reachable.
  */
 export class NodeRecords {
-  /** Tells of each change of the copies. */
+  /** Emits whenever the replica changes. */
   readonly changes = new Events<void>();
   readonly addresses = new AddressHolders();
   readonly #store: Store;
   readonly #saved: Store;
   readonly #tables: readonly AnyTable[];
-  /** Every heartbeat reads it several times, and it has some kilobytes of certificates. */
+  /** Cached because it holds kilobytes of certificates and is read several times per heartbeat. */
   #member: MemberRecord | undefined;
-  /** The copies are in memory too, so the node follows the managers even while its disk is full. */
+  /** Also held in memory, so the node stays in sync even when its disk is full. */
   #copies: Copies;
-  /** Whether the store lacks changes of the copies. */
+  /** Whether the replica has changes that are not yet persisted. */
   #isUnsaved = false;
   readonly #lock = new KeyedLock();
-  /** Each check of an endpoint needs it. */
+  /** Cached because every endpoint check reads it. */
   #encrypted: ReadonlySet<Id> | undefined;
   #isClone = false;
 
-  /** `tables` are those of tablesWith(). Throws STORE. */
+  /** `tables` is the result of tablesWith(). Throws STORE. */
   constructor(store: Store, tables: readonly AnyTable[]) {
-    // Otherwise the host would be in no cluster, without a word.
+    // Reject the old storage format rather than silently dropping out of the cluster.
     if (store.get("member") !== undefined)
       throw new WeftError(
         "STORE",
@@ -73,7 +73,7 @@ export class NodeRecords {
     this.#copies = this.#changed(new Map(), saved);
   }
 
-  /** Whether another host runs as this node. What the records give to the node is then not for this host. */
+  /** Whether this host is a clone of another node, whose assignments it must then ignore. */
   get isClone(): boolean {
     return this.#isClone;
   }
@@ -83,7 +83,7 @@ export class NodeRecords {
     this.changes.emit();
   }
 
-  /** Returns the records of a table that this node gets, by their keys and in key order. */
+  /** Returns a table's replicated records, sorted by key. */
   all<R, Index extends string>(table: ClusterTable<R, Index>): ReadonlyMap<string, R> {
     return table.readCopies(this.#copies.get(table) ?? noCopies);
   }
@@ -92,7 +92,7 @@ export class NodeRecords {
     return this.all(table).get(key);
   }
 
-  /** Returns all of the managers' records that this node has, with their keys in the managers' store. */
+  /** Returns all replicated records with their manager store keys. */
   entries(): readonly StoreEntry[] {
     const copies = [...this.#copies].flatMap(([{ folder }, values]) =>
       Array.from(values, ([key, value]) => ({ key: folder + key, value })),
@@ -100,12 +100,12 @@ export class NodeRecords {
     return [...copies, ...Array.from(this.addresses.entries, ([key, value]) => ({ key, value }))];
   }
 
-  /** Whether this node gets the records of a network: who has which address, and what the features keep there. */
+  /** Whether this node is subscribed to a network's address assignments and feature records. */
   follows(network: Id): boolean {
     return this.all(subscriptionTable).has(`${this.#member?.node}/${network}`);
   }
 
-  /** Undefined if this host is in no cluster. */
+  /** Undefined if this host is not in a cluster. */
   get member(): MemberRecord | undefined {
     return this.#member;
   }
@@ -126,7 +126,7 @@ export class NodeRecords {
     return [...this.all(nodeTable).values()];
   }
 
-  /** The nodes, as network drivers hear of them. */
+  /** The nodes, in the format used for driver discovery. */
   get hosts(): readonly ClusterHost[] {
     return this.nodes.map(({ id, vtep }) => ({ address: vtep, isSelf: id === this.member?.node }));
   }
@@ -135,22 +135,22 @@ export class NodeRecords {
     return [...this.all(networkTable).values()];
   }
 
-  /** The last words of the nodes whose daemons have ended in order, and have not returned yet. */
+  /** Shutdown notices from daemons that stopped gracefully and have not yet restarted. */
   get goodbyes(): ReadonlyMap<string, Goodbye> {
     return this.all(goodbyeTable);
   }
 
-  /** This host's own record. Undefined until it has arrived. */
+  /** The local node's record, once it has arrived. */
   get own(): NodeRecord | undefined {
     return this.member && this.node(this.member.node);
   }
 
-  /** Returns the record of a node, or undefined if the node is unknown or was removed. */
+  /** Returns a node's record, or undefined if it is unknown or removed. */
   node(id: Id): NodeRecord | undefined {
     return this.get(nodeTable, id);
   }
 
-  /** The networks whose packets the hosts encrypt. */
+  /** IDs of the encrypted overlay networks. */
   get encrypted(): ReadonlySet<Id> {
     this.#encrypted ??= new Set(
       this.networks.filter((one) => one.driver === "overlay" && isEncrypted(one)).map(({ id }) => id),
@@ -158,7 +158,7 @@ export class NodeRecords {
     return this.#encrypted;
   }
 
-  /** Whether a manager with a valid certificate was demoted or removed. Never throws, also after the store has closed. */
+  /** Whether a manager was demoted or removed. Never throws, even after the store is closed. */
   isRemoved(id: Id): boolean {
     return this.all(removedManagerTable).has(id);
   }
@@ -169,8 +169,9 @@ export class NodeRecords {
   }
 
   /**
-   * Takes changes of the managers' records. If the store refuses them, {@link save} tries again. Returns whether the host may have to
-   * follow, which it need not for addresses and fleeting records. Throws INVALID_RESPONSE if a record does not fit its schema; then nothing has changed.
+   * Applies record changes from a manager. If persisting fails, {@link save} retries. Returns whether the
+   * host may need to reconcile, which address and ephemeral records don't require. Throws INVALID_RESPONSE,
+   * changing nothing, if a record fails validation.
    */
   take({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {
@@ -183,7 +184,7 @@ export class NodeRecords {
       if (!Complete && changes.length === 0) return false;
       const lasting = changes.filter(([key]) => this.#tableOf(key)?.isFleeting === false);
       const isLasting = Complete || lasting.length > 0;
-      // The store comes first: after a crash, a task's container without its record would be removed.
+      // Persist first: after a crash, a task container with no stored record would be removed.
       if (isLasting)
         await this.#write(copies, Complete || this.#isUnsaved ? undefined : lasting).catch(() => {}); // save() reports the error
       this.#use(copies);
@@ -191,7 +192,7 @@ export class NodeRecords {
     });
   }
 
-  /** Replaces the membership and all copies at once. With only one of them, a host that was killed would take the wrong role. */
+  /** Replaces membership and replica atomically, so a crash can't leave the host in the wrong role. */
   async replace(member: MemberRecord, all: RecordChanges): Promise<void> {
     const copies = asChanges(this.#changed(new Map(), Object.entries(all.Records)));
     await this.#lock.run("copies", () =>
@@ -205,17 +206,17 @@ export class NodeRecords {
     await this.take(all);
   }
 
-  /** Takes a change that this host's own manager has just made, before the stream of records brings it. */
+  /** Applies a network change made by the local manager without waiting for the record stream. */
   async takeNetwork(id: Id, network: ClusterNetwork | undefined): Promise<void> {
     await this.take({ Complete: false, Records: { [networkTable.folder + id]: network ?? null } });
   }
 
-  /** Writes the copies if the store lacks changes. Throws the store's errors. */
+  /** Persists any unsaved changes. Propagates store errors. */
   async save(): Promise<void> {
     if (this.#isUnsaved) await this.#lock.run("copies", () => this.#write(this.#copies));
   }
 
-  /** Forgets the cluster. */
+  /** Erases the membership and the replica. */
   erase(): Promise<void> {
     this.#isClone = false;
     return this.#lock.run("copies", async () => {
@@ -231,7 +232,7 @@ export class NodeRecords {
     return this.#tables.find(({ folder }) => key.startsWith(folder));
   }
 
-  /** Returns the copies after `changes`. Throws STORE if a value does not fit its schema. */
+  /** Returns the replica with `changes` applied. Throws STORE if a value fails validation. */
   #changed(before: Copies, changes: Changes): Copies {
     const copies = new Map(before);
     for (const table of this.#tables) {
@@ -248,7 +249,7 @@ export class NodeRecords {
     return copies;
   }
 
-  /** Writes `changes`, or without them all copies. */
+  /** Persists `changes`, or the whole replica if omitted. */
   async #write(copies: Copies, changes?: Changes): Promise<void> {
     try {
       await this.#saved.transact((transaction) => {
@@ -287,7 +288,7 @@ function assignedIn(changes: Changes): readonly (readonly [StoreKey, AssignedAdd
     .map(([key, value]) => [key, value === null ? undefined : readRecord(assignedTable.schema, key, value)]);
 }
 
-/** The advice of a store, to restore a backup, would be wrong for a record that has just come. */
+/** Rethrows as INVALID_RESPONSE: the store's advice to restore a backup doesn't fit incoming records. */
 function checked<T>(read: () => T): T {
   try {
     return read();
@@ -301,7 +302,7 @@ function checked<T>(read: () => T): T {
   }
 }
 
-/** The error for a host that is no node. */
+/** The error for a host that is not in a cluster. */
 export function notInCluster(): WeftError {
   return new WeftError(
     "NOT_IN_CLUSTER",
@@ -309,7 +310,7 @@ export function notInCluster(): WeftError {
   );
 }
 
-/** The error for a node that shall take part in a second cluster. */
+/** The error for a node that tries to create or join a second cluster. */
 export function inCluster(): WeftError {
   return new WeftError(
     "IN_CLUSTER",

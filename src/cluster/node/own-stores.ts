@@ -1,14 +1,14 @@
 import { deleteInPieces, FolderStore, type Store } from "../../store/index.ts";
 import type { MemberRecord } from "./member-record.ts";
 
-/** Whether a host has the cluster's records in the second of its two folders. */
+/** Whether the second of the two local manager stores is the active one. */
 export function usesSecondFolder(member: MemberRecord | undefined): boolean {
   return member?.management?.store === "own" && member.management.isInSecondFolder === true;
 }
 
 /**
- * Returns the two folders of a host's store in which a sole manager may have the cluster's records. A restore fills the spare one in
- * pieces, and then changes the member record. So a kill leaves either the old records or the new ones in use.
+ * Returns a sole manager's active and spare stores. A restore fills the spare in batches and then flips the
+ * member record, so a crash leaves either the old or the new records active.
  */
 export function ownStores(
   store: Store,
@@ -18,7 +18,7 @@ export function ownStores(
   return usesSecondFolder(member) ? { used: second, spare: first } : { used: first, spare: second };
 }
 
-/** Deletes the records in both folders. Throws the store's errors. */
+/** Erases both manager stores. Propagates store errors. */
 export async function eraseOwnStores(store: Store): Promise<void> {
   for (const folder of Object.values(ownStores(store, undefined))) await deleteInPieces(folder);
 }

@@ -6,21 +6,20 @@ import { linkMtuOf } from "./node-facts.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** The way from this node to another one. */
+/** The network path from this node to another. */
 export interface NodePath extends Path {
   readonly node: NodeRecord;
-  /** What the last check found. Absent if there was none. */
+  /** The result of the last probe, if any. */
   readonly result?: PathResult | undefined;
 }
 
 interface PathResult {
-  /** The size in bytes of the largest IP packet that arrives whole. Undefined if the node answers no echo requests. */
+  /** The path MTU in bytes, or undefined if the node does not reply to echo requests. */
   readonly mtu: number | undefined;
-  /** The time of the check, in ms of the monotonic clock. */
+  /** When the path was probed, in monotonic ms. */
   readonly checked: number;
 }
 
-/** The parts of a node that {@link Paths} uses. */
 export interface PathsInit {
   readonly records: NodeRecords;
   readonly facts: HostFacts;
@@ -28,11 +27,11 @@ export interface PathsInit {
   readonly network: Pick<NodeNetwork, "pathMtu">;
 }
 
-/** How long the result of a check counts, in ms. */
+/** How long a probe result stays valid. */
 const lifetimeMs = 5 * 60_000;
 const checksAtOnce = 16;
 
-/** Finds the largest packets that travel whole between this node and the others. */
+/** Discovers the path MTU from this node to every other node. */
 export class Paths {
   readonly #init: PathsInit;
   readonly #lock = new KeyedLock();
@@ -42,7 +41,7 @@ export class Paths {
     this.#init = init;
   }
 
-  /** Returns the paths to all other nodes. Returns none until the first records have arrived. */
+  /** Returns the paths to all other nodes. Empty until the first records arrive. */
   all(): readonly NodePath[] {
     const { records, facts } = this.#init;
     const own = records.member && records.node(records.member.node);
@@ -57,8 +56,8 @@ export class Paths {
   }
 
   /**
-   * Returns the size in bytes of the largest IP packet that travels whole between this node and every other one, if its link
-   * allows `linkMtu`. While a path is not checked, the result is at most `former`, so that a restart changes nothing.
+   * Returns the smallest path MTU to any node, capped at `linkMtu`. Unprobed paths count as `former`, so that
+   * a restart does not change the MTU.
    */
   mtu(linkMtu: number, former = linkMtu): number {
     const found = this.all().map(({ result }) => (result === undefined ? former : result.mtu));
@@ -66,8 +65,8 @@ export class Paths {
   }
 
   /**
-   * Checks the paths for which `isWanted` returns true and that were not checked in the last minutes, or all with `again`.
-   * Returns whether there were any. Throws as NodeNetwork.pathMtu() does.
+   * Probes the paths selected by `isWanted`, skipping fresh results unless `again` is set. Returns whether
+   * any were probed. Propagates errors from NodeNetwork.pathMtu().
    */
   check(
     isWanted: (path: NodePath) => boolean,
@@ -82,7 +81,7 @@ export class Paths {
       const due = all.filter((path) => isWanted(path) && (again || isOld(path)));
       const limit = new ConcurrencyLimit(checksAtOnce);
       const checkOne = async (path: NodePath) => {
-        // Silence says nothing new about a path that is known.
+        // Keep the previous MTU if there is no reply.
         const mtu = (await network.pathMtu(path, signal)) ?? path.result?.mtu;
         this.#results.set(keyOf(path), { mtu, checked: clock.monotonic() });
       };

@@ -6,10 +6,9 @@ import { newPrivateKey } from "../wireguard/keys.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
 import { refuseTakenPorts, refuseTakenWireguardPort } from "./tunnel-ports.ts";
 
-/** WireGuard's usual port. */
 const defaultWireguardPort = 51_820;
 
-/** The choices of a user that depend on whether the cluster uses WireGuard. */
+/** User options whose validity depends on whether the cluster uses WireGuard. */
 interface HostChoices {
   readonly listen?: ManagerAddress | undefined;
   readonly dataPath?: string | undefined;
@@ -17,8 +16,8 @@ interface HostChoices {
 }
 
 /**
- * Checks that this host can be a node of the cluster of a join token. Returns a new key if the cluster uses WireGuard. Throws
- * INVALID_JOIN_TOKEN, INVALID_OPTION, FEATURE_MISSING and PORT_IN_USE.
+ * Runs preflight checks for joining the token's cluster. Returns a new key if the cluster uses WireGuard.
+ * Throws INVALID_JOIN_TOKEN, INVALID_OPTION, FEATURE_MISSING or PORT_IN_USE.
  */
 export function prepareHost(
   facts: Pick<HostFacts, "udpPortUsers" | "missingFeature">,

@@ -8,19 +8,18 @@ import { votersAmong } from "../manager/records.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { Session } from "./session.ts";
 
-/** How many managers a cluster has, as one node sees it. The cluster takes changes while most of them answer. */
+/** Manager quorum as seen from one node. Writes require a majority of voters. */
 export interface Quorum {
-  /** The number of managers that vote, and the smallest majority of them. */
+  /** The number of voting managers, and how many are needed for quorum. */
   readonly voters: number;
   readonly needed: number;
-  /** The host names of the voters that do not answer, and of new managers that do not vote yet. */
+  /** Hostnames of unreachable voters, and of new managers that are not yet voters. */
   readonly silent: readonly string[];
   readonly joining: readonly string[];
   /** Undefined on a worker. */
   readonly leadership: Leadership | undefined;
 }
 
-/** The parts of a node that this file uses. */
 export interface QuorumParts {
   readonly session: Session;
   readonly records: NodeRecords;
@@ -28,17 +27,17 @@ export interface QuorumParts {
   readonly jobs: Jobs;
 }
 
-/** How long a new role may take, and how often it is looked at, in ms. */
+/** Base timeout for a role change. */
 const roleTimeoutMs = 60_000;
-/** A new manager has so much more time for each piece of the records, in ms. A piece has 1,000 records or a megabyte. */
+/** Extra time a new manager gets per chunk to replicate (1,000 records or 1 MB). */
 const copyPieceMs = 2000;
 const checkRoleEveryMs = 200;
-/** How long a node that has just returned may take to be heard, in ms. */
+/** How long to wait for a heartbeat from a node that may have just restarted. */
 const returnMs = 5000;
 
 const majorityOf = (count: number) => Math.floor(count / 2) + 1;
 
-/** Asks the managers whether they answer, which can take some seconds. */
+/** Polls the managers to check quorum. Can take several seconds. */
 export async function quorumOf({ session, records }: QuorumParts): Promise<Quorum> {
   const answering = await session.managers.survey();
   const voters = votersAmong(records.nodes);
@@ -54,8 +53,9 @@ export async function quorumOf({ session, records }: QuorumParts): Promise<Quoru
 }
 
 /**
- * Promotes or demotes a node, and waits until the node has its role. Throws NODE_IN_USE if the cluster would lose its quorum, and the
- * errors of Manager.updateNode() and {@link untilRoleTaken}. A promotion that fails is undone. `force` is as in NodeChange.
+ * Promotes or demotes a node and waits for the change to finish. A failed promotion is rolled back. Throws
+ * NODE_IN_USE if the cluster would lose quorum, or any error from Manager.updateNode() or
+ * {@link untilRoleTaken}. See NodeChange for `force`.
  */
 export async function changeRole(
   parts: QuorumParts,
@@ -74,7 +74,7 @@ export async function changeRole(
     new WeftError("NODE_IN_USE", `node ${node.hostname} cannot become a ${role}: ${why}`);
   if (role === "manager" && !(await isHeardSoon(parts, manager, id)))
     throw refuse("it does not answer: start weft there");
-  // etcd takes a new member only while all members answer.
+  // etcd only accepts a new member while all existing members are healthy.
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
     throw refuse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
   const withinMs = await roleTimeoutWith(manager.store);
@@ -87,7 +87,7 @@ export async function changeRole(
   }
 }
 
-/** Returns how long a new role may take in a cluster with these records, in ms. */
+/** Returns the role change timeout in ms, scaled to the size of the store. */
 export async function roleTimeoutWith(records: StoreReader): Promise<number> {
   let pieces = 0;
   for await (const _ of piecesOf([...records.range("")])) pieces++;
@@ -100,7 +100,10 @@ function isHeardSoon({ clock }: QuorumParts, manager: Manager, id: Id): Promise<
   );
 }
 
-/** Waits until a new manager votes and answers, or until a former manager is no member of etcd any more. Throws NO_QUORUM after `withinMs`. */
+/**
+ * Waits until a promoted node is a reachable voter, or a demoted one has left etcd. Throws NO_QUORUM after
+ * `withinMs`.
+ */
 export async function untilRoleTaken(
   { session, records, clock, jobs }: QuorumParts,
   id: Id,
@@ -123,7 +126,7 @@ export async function untilRoleTaken(
   );
 }
 
-/** Returns the error of a node that has no manager of its own now: NO_QUORUM or NOT_A_MANAGER. `etcdWords` is the end of etcd's log. */
+/** Returns NO_QUORUM or NOT_A_MANAGER to explain why this node has no running manager. */
 export function whyNoManager({ own, nodes }: NodeRecords, etcdWords: string): WeftError {
   if (own?.role === "manager")
     return new WeftError(

@@ -6,44 +6,43 @@ import type { RecordChanges } from "../protocol.ts";
 import type { Managers } from "./managers.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** What one message of a manager has brought. */
+/** Summary of one message from the record stream. */
 export interface RecordNews {
-  /** Set for the first message of a stream, which has all records. */
+  /** True for a stream's first message, which is a full snapshot. */
   readonly isComplete: boolean;
-  /** Whether the host may have to follow; see NodeRecords.take(). */
+  /** Whether the host may need to reconcile; see {@link NodeRecords.take}. */
   readonly needsUpdate: boolean;
 }
 
-/** The parts of a node that {@link RecordFollower} uses. */
 export interface RecordFollowerInit {
   readonly records: NodeRecords;
   readonly managers: Managers;
   readonly controller: Pick<Controller, "repair">;
   readonly clock: Clock;
   readonly jobs: Jobs;
-  /** Called after each message of a manager, and awaited before the next one. */
+  /** Called after each message, and awaited before the next is read. */
   readonly onRecords: (news: RecordNews) => Promise<void>;
-  /** Called when a manager says that this node was removed, or that this host is its clone. */
+  /** Called when a manager reports that this node was removed or is a clone. */
   readonly onRemoved: (error: WeftError) => void;
 }
 
-/** How long a node waits before it connects to a manager again, in ms. */
+/** Delay before reconnecting to a manager. */
 const reconnectMs = 1000;
-/** How often a node looks for a new MTU between the nodes, in ms. */
+/** How often to check whether the cluster MTU has changed. */
 const mtuCheckMs = 250;
-/** After a change of the MTU, a node makes no other for so many times as long as the change took. */
+/** Cooldown after an MTU change, as a multiple of the time the change took. */
 const restPerMtuChange = 20;
 
-/** Follows a manager's stream of records. Repairs the host when its address or the MTU between the nodes has changed. */
+/** Consumes a manager's record stream, and repairs the host when its VTEP or the MTU changes. */
 export class RecordFollower {
   readonly #init: RecordFollowerInit;
-  /** Fails while no manager sends records. */
+  /** Fails while the record stream is down. */
   readonly job: Job;
-  /** Since when this node gets no records, in ms of the monotonic clock. Undefined while it does. */
+  /** When the stream went down, in monotonic ms. Undefined while it is up. */
   #unfollowedSince: number | undefined;
-  /** Since when the managers call this host a clone, in the same time. */
+  /** When managers first rejected this host as a clone, in monotonic ms. */
   #clonedSince: number | undefined;
-  /** Whether the MTU between the nodes has changed since the last repair. If it has changed back, a new endpoint may still have met it. */
+  /** Set by any MTU change since the last repair. A new endpoint may have used even a reverted one. */
   #hasMtuChanged = false;
 
   constructor(init: RecordFollowerInit) {
@@ -51,24 +50,24 @@ export class RecordFollower {
     this.job = init.jobs.add("manager");
   }
 
-  /** For how long this node has got no records, in ms. 0 while it does. */
+  /** How long the record stream has been down, or 0 if it is up. */
   get unfollowedMs(): number {
     const now = this.#init.clock.monotonic();
     return now - (this.#unfollowedSince ?? now);
   }
 
-  /** Whether the node's records are those that a manager has now. */
+  /** Whether the node's records are in sync with a manager. */
   get isFollowing(): boolean {
     return this.#unfollowedSince === undefined && this.job.failure === undefined;
   }
 
-  /** Ends a pause between two attempts, and resolves when the records have come or after `withinMs`. */
+  /** Skips the reconnect backoff and waits up to `withinMs` for the records to sync. */
   async followNow(withinMs: number): Promise<void> {
     this.job.wake();
     await waitUntil(this.#init.clock, { withinMs, everyMs: 100 }, () => this.isFollowing);
   }
 
-  /** Follows the records until the jobs end. */
+  /** Starts the record stream and MTU jobs. */
   run(): void {
     void this.#init.jobs.add("MTU of the networks").repeat({ pauseMs: mtuCheckMs }, () => this.#followMtu());
     void this.job.repeat({ pauseMs: reconnectMs }, () => this.#followStream());
@@ -87,7 +86,7 @@ export class RecordFollower {
     if (managers.hasTurned) this.job.runAgainIn(0);
   }
 
-  /** A node that has crashed and returns at another address looks like a clone, but only until its last heartbeat is too old. */
+  /** A node that crashes and returns at a new address looks like a clone until it times out. */
   #isFinal({ code }: WeftError): boolean {
     if (code !== "NODE_CLONED") return code === "NODE_REMOVED";
     const { clock, records } = this.#init;
@@ -108,7 +107,7 @@ export class RecordFollower {
     if (vtep !== undefined && vtep !== records.own?.vtep) await controller.repair(); // the tunnels have a new address
   }
 
-  /** Gives the networks a new MTU. Any node can cause this, and it touches all sandboxes, so it gets only a share of the time. */
+  /** Applies a new MTU. Throttled, because any node can trigger it and it touches every sandbox. */
   async #followMtu(): Promise<void> {
     const { clock, controller, jobs } = this.#init;
     if (!this.#hasMtuChanged) return;

@@ -9,9 +9,9 @@ import { inCluster } from "./node-records.ts";
 import type { QuorumParts } from "./quorum.ts";
 import { refuseTakenWireguardPort } from "./tunnel-ports.ts";
 
-/** What the user chose for a host that joins a cluster. */
+/** User options for joining a cluster. */
 export interface JoinOptions {
-  /** Not needed by a node of the cluster. */
+  /** Not required when an existing node rejoins. */
   readonly token?: string | undefined;
   readonly manager: ManagerAddress;
   readonly advertise?: string | undefined;
@@ -23,10 +23,11 @@ export interface JoinOptions {
 const recordsWithinMs = 5000;
 
 /**
- * Gives a node the addresses that it cannot find by itself: a manager's, if it has lost all, and new ones of its own. A token means that
- * the user takes the host for a new one, so then only a node that lacks an address changes.
- * The node keeps its identity, and its containers keep their networks. Throws IN_CLUSTER if the node lacks nothing or the
- * address leads to another cluster, NO_QUORUM, INVALID_OPTION, and the errors of Managers.moveTo() and {@link announcePort}; then nothing has changed.
+ * Gives an existing node addresses it cannot discover: a manager's if it has lost them all, or new local
+ * ones. It keeps its identity, and its containers stay connected. A token suggests the user thinks this is a
+ * new host, so with one the node only changes if it is missing an address. Throws IN_CLUSTER if there is
+ * nothing to do or the address belongs to another cluster, NO_QUORUM, INVALID_OPTION, or any error from
+ * Managers.moveTo() or {@link announcePort}. Nothing changes on failure.
  */
 export async function rejoin(
   host: FactSources,
@@ -40,7 +41,7 @@ export async function rejoin(
   const lacksManager = isWorker && answering === 0;
   const lacksAddress = await nodeFacts(host, records.joined).then(
     () => false,
-    () => true, // the next call throws the reason, unless the user has named another address
+    () => true, // thrown again below unless the user gave a new address
   );
   const { wireguard } = records.joined;
   if (wireguard === undefined ? wireguardPort !== undefined : dataPath !== undefined)
@@ -70,10 +71,10 @@ export async function rejoin(
     if (lacksManager) await session.managers.moveTo(manager);
   } catch (error) {
     if (isWeftError(error, "CERTIFICATE_REJECTED")) throw inCluster();
-    if (!hasNewPort || !isManagerAway(error)) throw error; // the former port may be why no manager answers
+    if (!hasNewPort || !isManagerAway(error)) throw error; // the old port may be why managers are unreachable
   }
   const save = () => records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, facts) });
-  // An update between the two steps would tell the managers the former port again.
+  // An update between these two steps would announce the old port again.
   if (hasNewPort) await session.betweenUpdates(() => announcePort(parts, facts).then(save));
   else await save();
   await session.follower.followNow(recordsWithinMs);
@@ -81,7 +82,7 @@ export async function rejoin(
   return records.joined;
 }
 
-/** A manager cannot take another's address from a user: etcd changes the addresses of its members only with a quorum. */
+/** A manager cannot be pointed at a new peer address: etcd needs quorum to update its members. */
 function nothingToJoin(reachesManagers: boolean): WeftError {
   if (reachesManagers)
     return new WeftError(

@@ -23,7 +23,6 @@ import type { NodeOverlay } from "./node-overlay.ts";
 import type { NodeRecords } from "./node-records.ts";
 import { SilentHosts } from "./silent-hosts.ts";
 
-/** The parts of a node that {@link RemoteEndpoints} uses. */
 export interface RemoteEndpointsInit {
   readonly records: NodeRecords;
   readonly controller: Controller;
@@ -36,45 +35,45 @@ export interface RemoteEndpointsInit {
   readonly gossip: () => EndpointGossip | undefined;
 }
 
-/** How long gossip may not know a remote endpoint that this host knows, while it hears the endpoint's node, in ms. */
+/** How long a live node's endpoint may be missing from gossip before it is removed. */
 const missingMs = 2000;
-/** After a comparison, the next one waits so many times as long. One short message can cause a comparison of thousands of entries. */
+/** Cooldown as a multiple of the last diff's duration. One message can force a very large diff. */
 const pauseFactor = 4;
-/** The longest such wait, in ms. The whole process may have stood still during the comparison. */
+/** Caps the cooldown, in case the whole process stalled during the diff. */
 const longestPauseMs = 2000;
-/** A comparison takes no further network after so many ms, and no further node with so many changes. The controller applies those in one piece. */
+/** Time and size budget for one diff pass. The controller applies its changes as one batch. */
 const slice = { ms: 50, changes: 1024 };
 
-/** What has happened on a network since its last comparison. */
+/** A network's pending changes since its last diff. */
 interface Due {
-  /** The nodes whose entries have changed, the oldest first. */
+  /** Nodes whose entries changed, oldest first. */
   readonly nodes: Set<Id>;
-  /** Whether all other nodes have to be compared too. */
+  /** Whether every node needs to be diffed. */
   isWhole: boolean;
-  /** The endpoints that have ended. */
+  /** Deleted endpoints. */
   readonly ended: Set<Id>;
 }
 
 /**
- * Keeps the controller's remote endpoints as they should be. Gossip says which exist, and the managers' records say which of them
- * count. The endpoints of a node that gossip does not hear stay, and are found by name as long as its host answers.
+ * Syncs the controller's remote endpoints with gossip, validating them against the managers' records. If
+ * gossip loses a node, its endpoints are kept and stay resolvable while its host is reachable.
  */
 export class RemoteEndpoints {
   readonly #init: RemoteEndpointsInit;
   readonly #hosts: SilentHosts;
   readonly #job: Job;
-  /** The networks that have to be compared, the oldest first. */
+  /** Networks waiting to be diffed, oldest first. */
   readonly #due = new Map<Id, Due>();
   #isComparisonPlanned = false;
-  /** Remote endpoints that gossip does not know, with the time since when, in ms. */
+  /** When each remote endpoint went missing from gossip, in monotonic ms. */
   readonly #missing = new Map<Id, number>();
-  /** The ids of {@link localIdOf}, by the entries. Every check needs all of them. */
+  /** Caches each entry with its {@link localIdOf} ID, which every diff needs. */
   readonly #local = new WeakMap<RemoteRecord, RemoteRecord>();
-  /** The nodes of each network with a claim that the records contradict. The records may be a moment late. */
+  /** Per network, nodes with rejected entries to recheck, since the records may just be lagging. */
   #doubted = new Map<Id, Set<Id>>();
-  /** What was read of the entries of goodbyes. Every comparison needs them. */
+  /** Caches parsed shutdown notice entries, which every diff needs. */
   readonly #read = new WeakMap<EntryText, RemoteRecord | string>();
-  /** When gossip may cause the next comparison, in ms of the monotonic clock. */
+  /** The earliest time gossip may trigger another diff, in monotonic ms. */
   #nextComparison = 0;
 
   constructor(init: RemoteEndpointsInit) {
@@ -83,7 +82,7 @@ export class RemoteEndpoints {
     this.#job = init.jobs.add("news of other nodes");
   }
 
-  /** Takes a change of gossip; see EndpointGossipInit.onChange. Many changes arrive at once. */
+  /** Queues a gossip change for batched processing; see EndpointGossipInit.onChange. */
   hear(network: Id, node: Id, ended?: string): void {
     const due = this.#dueOf(network);
     due.nodes.add(node);
@@ -92,8 +91,8 @@ export class RemoteEndpoints {
   }
 
   /**
-   * Compares one network at once, or all networks as far as one comparison gets, and the others soon. An endpoint can end while this
-   * host does not listen, and the records can change.
+   * Resyncs one network immediately, or all networks incrementally. Catches deletions missed while
+   * unsubscribed, and changes to the records.
    */
   check(network?: Id): void {
     const ids = network === undefined ? this.#init.records.networks.map(({ id }) => id) : [network];
@@ -102,14 +101,14 @@ export class RemoteEndpoints {
     else this.#compareDue(ids, { ms: Number.POSITIVE_INFINITY, changes: Number.POSITIVE_INFINITY });
   }
 
-  /** Compares what did not count, because the managers have given out addresses. */
+  /** Revalidates rejected entries after address assignments have changed. */
   checkDoubted(): void {
     const doubted = this.#doubted;
     this.#doubted = new Map();
     for (const [network, nodes] of doubted) for (const node of nodes) this.hear(network, node);
   }
 
-  /** Probes the hosts of silent nodes, and hides the names of dead ones. Has to be called twice a second. */
+  /** Probes silent nodes' hosts and hides dead ones from DNS. Must be called twice per second. */
   probe(): void {
     const { records, gossip, overlay } = this.#init;
     const silent = overlay.isOnAnyNetwork
@@ -119,8 +118,9 @@ export class RemoteEndpoints {
   }
 
   /**
-   * Plans the ways to the spare IPv4 addresses of the other nodes, before this host's daemon ends. The containers that get them
-   * meanwhile can then talk to this host's containers. The next start removes what gossip does not know. Never rejects.
+   * Installs forwarding entries for other nodes' spare IPv4 addresses before the daemon stops, so that
+   * containers started elsewhere in the meantime can reach local ones. The next start removes any that gossip
+   * doesn't confirm. Never rejects.
    */
   async anticipate(): Promise<void> {
     const { records, controller, gossip } = this.#init;
@@ -144,8 +144,8 @@ export class RemoteEndpoints {
   }
 
   /**
-   * Ends all remote endpoints, so that the tunnels take no more packets. The nodes do not keep their containers from the tunnel of a
-   * host that was removed. Never rejects.
+   * Removes all remote endpoints so that the tunnels stop accepting packets. Needed because other nodes no
+   * longer block their containers from a removed host's tunnel port. Never rejects.
    */
   forgetAll(): Promise<void> {
     const { records, controller } = this.#init;
@@ -153,7 +153,7 @@ export class RemoteEndpoints {
     return this.#apply(remotes.map(({ id }) => ({ news: "end", id })));
   }
 
-  /** Returns the endpoints that this host and the others have on a network, as far as they count and answer. */
+  /** Returns a network's valid local and remote endpoints, excluding those on dead hosts. */
   all(network: Id): readonly RemoteRecord[] {
     const { records, gossip } = this.#init;
     const record = records.networks.find(({ id }) => id === network);
@@ -166,7 +166,7 @@ export class RemoteEndpoints {
     });
   }
 
-  /** Keeps exactly the peers that this host needs for encrypted networks. Returns whether they have changed. */
+  /** Syncs the IPsec peers with the endpoints on encrypted networks. Returns whether they changed. */
   keepPeers(coming: readonly RemoteRecord[] = [], going: ReadonlySet<Id> = new Set()): boolean {
     const { records, controller, overlay } = this.#init;
     const { peers } = overlay;
@@ -193,7 +193,7 @@ export class RemoteEndpoints {
     return due;
   }
 
-  /** Plans the next comparison. With `applied`, it waits until the controller has done so, and lets all other work go first. */
+  /** Schedules the next diff. With `applied`, waits for it and then yields to other work first. */
   #compareSoon(applied?: Promise<void>): void {
     if (this.#isComparisonPlanned) return;
     this.#isComparisonPlanned = true;
@@ -201,7 +201,7 @@ export class RemoteEndpoints {
     const compare = () => {
       this.#isComparisonPlanned = false;
       const began = clock.monotonic();
-      void this.#job.attempt(() => this.#compareDue([...this.#due.keys()], slice)); // it runs at once
+      void this.#job.attempt(() => this.#compareDue([...this.#due.keys()], slice)); // synchronous
       const now = clock.monotonic();
       this.#nextComparison = now + Math.min(longestPauseMs, pauseFactor * (now - began));
     };
@@ -213,7 +213,7 @@ export class RemoteEndpoints {
         .then(compare);
   }
 
-  /** Compares what is due, up to `most`, and at least one node. One short message can change all nodes on all networks. */
+  /** Diffs pending nodes within `most`, but at least one. One message can affect every network. */
   #compareDue(networks: readonly Id[], most: typeof slice): void {
     let news: readonly RemoteNews[] = [];
     try {
@@ -227,7 +227,7 @@ export class RemoteEndpoints {
     }
   }
 
-  /** Yields what the controller has to hear about each node that is due on these networks. What the caller does not take stays due. */
+  /** Yields controller updates for each pending node. Nodes that aren't consumed stay pending. */
   *#compare(networks: readonly Id[], mostMs: number): Iterable<readonly RemoteNews[]> {
     const { records, controller, clock } = this.#init;
     const end = clock.monotonic() + mostMs;
@@ -247,7 +247,7 @@ export class RemoteEndpoints {
         for (const id of nodes) {
           nodes.delete(id);
           const former = known.get(id) ?? [];
-          const node = records.node(id); // a removed node may still talk, and a new node is heard as soon as its record has arrived
+          const node = records.node(id); // removed nodes may still gossip; new ones count once their record arrives
           const isHeard = node !== undefined && id !== records.own?.id && gossip.isOn(network);
           const remembered = former.filter((one) => !due.ended.has(one.id));
           const desired = isHeard ? this.#desired(gossip, record, node, heard.get(id) ?? [], remembered) : [];
@@ -260,7 +260,7 @@ export class RemoteEndpoints {
     }
   }
 
-  /** Returns what turns a node's former endpoints into the desired ones. */
+  /** Returns the updates that turn `before` into `desired`. */
   #newsOf(before: readonly RemoteRecord[], desired: readonly RemoteRecord[]): readonly RemoteNews[] {
     const former = new Map(before.map((one) => [one.id, one]));
     const news = desired.filter((endpoint) => !deepEqual(former.get(endpoint.id), endpoint));
@@ -272,7 +272,7 @@ export class RemoteEndpoints {
     ];
   }
 
-  /** Returns the endpoints of one node that the controller should have. */
+  /** Returns the endpoints the controller should have for one node. */
   #desired(
     gossip: EndpointGossip,
     network: ClusterNetwork,
@@ -283,18 +283,18 @@ export class RemoteEndpoints {
     const entries = heard.length > 0 ? heard : this.#leftBehind(network.id, node.id);
     const told = new Map(entries.map((entry) => this.#withLocalId(entry)).map((one) => [one.id, one]));
     for (const id of told.keys()) this.#missing.delete(id);
-    // After a restart, gossip first has to hear of all endpoints again.
+    // After a restart, gossip is incomplete until it has resynced.
     const isComplete = gossip.isAlive(node.id) && !gossip.isWaiting(network.id);
     const kept = remembered.filter(({ id }) => !told.has(id) && !this.#isGone(id, isComplete));
     const refuse = (endpoint: RemoteRecord, why: string) => {
-      if (!told.has(endpoint.id) || heard.length === 0) return; // it was true when the node said it
+      if (!told.has(endpoint.id) || heard.length === 0) return; // it was valid when published
       this.#init.dropped.addContradicted(node.id, why, endpoint);
       this.#doubted.set(network.id, (this.#doubted.get(network.id) ?? new Set<Id>()).add(node.id));
     };
     const endpoints = [...told.values(), ...kept];
     const counted = this.#believed(network, { node, endpoints, previous: remembered, refuse });
     if (heard.length === 0 && this.#hosts.isDead(node.id)) {
-      // A host that has shut down may come up without its guard. Without endpoints, it is no peer of the tunnels.
+      // A host that shut down may boot without its tunnel guard, so drop it as a tunnel peer.
       const hasShutDown = this.#init.records.goodbyes.get(node.id)?.Reason === "shutdown";
       return hasShutDown ? [] : counted.map((one) => ({ ...one, silent: true }));
     }
@@ -311,7 +311,7 @@ export class RemoteEndpoints {
     return now - since >= missingMs;
   }
 
-  /** Returns the endpoints that a node has named in its goodbye. This host may not have listened before. */
+  /** Returns the endpoints in a node's shutdown notice, in case this host missed them in gossip. */
   #leftBehind(network: Id, node: Id): readonly RemoteRecord[] {
     return (this.#init.records.goodbyes.get(node)?.Endpoints ?? [])
       .filter(({ Network }) => Network === network)
@@ -323,7 +323,7 @@ export class RemoteEndpoints {
       .filter((read) => typeof read !== "string");
   }
 
-  /** Returns what counts of a node's endpoints: first by the cluster's records, then by those of each feature. */
+  /** Validates a node's endpoints against the cluster records, then against each feature's. */
   #believed(network: ClusterNetwork, claims: Omit<Claims, "records" | "network">): readonly RemoteRecord[] {
     const { records, features } = this.#init;
     const holderOf = (address: IpAddress) => records.addresses.holderOf(network.id, address);
@@ -339,20 +339,20 @@ export class RemoteEndpoints {
     return local;
   }
 
-  /** Resolves when the controller has applied the news. Never rejects. */
+  /** Resolves once the controller has applied the updates. Never rejects. */
   #apply(news: readonly RemoteNews[]): Promise<void> {
     if (news.length === 0) return Promise.resolve();
     const { controller, records } = this.#init;
     const coming = news.flatMap((one) => (one.news === "endpoint" ? [one.endpoint] : []));
     const going = new Set(news.map((one) => (one.news === "endpoint" ? one.endpoint.id : one.id)));
-    // The host can encrypt before it finds the endpoints.
+    // Set up encryption before the endpoints become reachable.
     if (coming.some(({ network }) => records.encrypted.has(network)) && this.keepPeers(coming, going))
-      controller.planHost("encryption").catch(() => {}); // the next update tries again, and reports the error
+      controller.planHost("encryption").catch(() => {}); // the next update retries and reports errors
     return controller.hear(news).catch(() => {}); // the controller is closed
   }
 }
 
-/** Returns the id that a remote endpoint has on this host. Its node chooses the key, and must not meet the id of anything else. */
+/** Derives a remote endpoint's local ID. Hashed so that the sender cannot force an ID collision. */
 function localIdOf(network: Id, node: Id, key: string): Id {
   return createHash("sha256").update(`${network} ${node} ${key}`).digest("hex") as Id; // 64 hexadecimal digits
 }

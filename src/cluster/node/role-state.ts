@@ -1,16 +1,16 @@
-// A node's role as a state machine. The managers' record of the node says what the node should be. Its own MemberRecord says what it
-// has done so far. docs/architecture.md has a picture.
+// The node role state machine. The managers' node record is the desired state, and the local MemberRecord is
+// the actual state. See the diagram in docs/architecture.md.
 import { etcdMemberOf, type NodeRecord } from "../manager/records.ts";
 import type { MemberRecord } from "./member-record.ts";
 
 /**
- * - `worker`: the host has none of the cluster's records.
- * - `promoted`: the leader has made it a member of etcd, and the host has not started its etcd yet.
- * - `sole manager`: it has the records in its own store.
- * - `joining`: its etcd runs, and has no vote yet as far as the host knows.
- * - `voter`: it is one of the managers that decide.
- * - `leaving`: it was demoted. Its etcd goes on, because the other managers may need its vote to remove its member.
- * - `dismissed`: it has records that no longer count.
+ * - `worker`: has no manager store.
+ * - `promoted`: added to etcd by the leader, but its etcd has not started yet.
+ * - `sole manager`: keeps the cluster records in its local store.
+ * - `joining`: runs etcd, but is not yet known to be a voter.
+ * - `voter`: a full member of the quorum.
+ * - `leaving`: demoted, but still runs etcd because removing it may need its vote.
+ * - `dismissed`: has a stale manager store that must be erased.
  */
 export type RoleState =
   | "worker"
@@ -21,24 +21,23 @@ export type RoleState =
   | "leaving"
   | "dismissed";
 
-/** What a host has to do next about its role. */
+/** The next action in a role transition. */
 export type RoleStep = "nothing" | "join etcd" | "serve" | "found etcd" | "only vote" | "erase records";
 
-/** What a host knows about its role. */
+/** Inputs to the role state machine. */
 export interface RoleFacts {
   readonly management: MemberRecord["management"];
-  /** The managers' record of this host. Undefined until it has arrived. */
+  /** The local node's record, once it has arrived. */
   readonly own: Pick<NodeRecord, "role" | "membership"> | undefined;
-  /** Whether another node has the role of a manager. */
+  /** Whether any other node has the manager role. */
   readonly hasOtherManagers: boolean;
 }
 
-/** Returns the state of a host's role. */
 export function roleStateOf({ management, own }: Omit<RoleFacts, "hasOtherManagers">): RoleState {
   const member = own && etcdMemberOf(own);
   if (management === undefined)
     return own?.role === "manager" && member !== undefined ? "promoted" : "worker";
-  // The node was demoted and promoted again while it was away. etcd never takes a removed member back.
+  // The node was demoted and promoted again while offline. etcd never readmits a removed member.
   if (management.store === "etcd" && member !== undefined && member !== management.etcd.member)
     return "dismissed";
   if (own?.role === "worker") return member === undefined ? "dismissed" : "leaving";
@@ -46,7 +45,7 @@ export function roleStateOf({ management, own }: Omit<RoleFacts, "hasOtherManage
   return own?.membership?.state === "voter" ? "voter" : "joining";
 }
 
-/** Returns the step that follows from a host's state. */
+/** Returns the action to take in the current role state. */
 export function nextStep(facts: RoleFacts): RoleStep {
   switch (roleStateOf(facts)) {
     case "worker":

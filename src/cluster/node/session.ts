@@ -24,31 +24,30 @@ import { RecordFollower, type RecordNews } from "./record-follower.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "./remote-endpoints.ts";
 import { TunnelKeeper } from "./tunnel-keeper.ts";
 
-/** How often a node checks what no event tells it, in ms. */
+/** Interval of the periodic resync, which catches changes that raise no event. */
 const checkHostEveryMs = 5000;
-/** How often a node checks whether gossip still hears its manager, in ms. */
+/** How often a node checks its manager's liveness in gossip. */
 const checkManagerEveryMs = 1000;
 
-/** The input of {@link Session}. */
 export interface SessionInit
   extends Omit<RemoteEndpointsInit, "probes" | "gossip">,
     Pick<ManagerTermInit, "ownStores" | "etcd" | "network" | "random" | "log" | "wireguard"> {
-  /** The folder of the daemon's data. */
+  /** The daemon's data directory. */
   readonly root: string;
   readonly facts: HostFacts;
 }
 
 /**
- * The time in which this host takes part in a cluster. It follows the managers' records and makes the host match them,
- * again and again. Each subject has a class and a job of its own, so each part can be away for any time.
+ * Runs while this host is in a cluster, continuously reconciling it with the managers' records. Each concern
+ * has its own class and job, so they can fail and recover independently.
  */
 export class Session {
   readonly #init: SessionInit;
-  /** `#stop` ends the work. `#closed` also ends the report that this node was removed. */
+  /** `#stop` halts all work. `#closed` also clears the "node removed" failure. */
   readonly #stop = new AbortController();
   readonly #closed = new AbortController();
   readonly #lock = new KeyedLock();
-  /** The update that has not begun yet. */
+  /** The queued update, if it has not started yet. */
   #next: Promise<void> | undefined;
   #isTellingPlugins = false;
   readonly managers: Managers;
@@ -56,7 +55,7 @@ export class Session {
   readonly tunnels: TunnelKeeper;
   readonly #wireguard: WireguardKeeper;
   readonly networks: NetworkKeeper;
-  /** The ways to the other nodes. */
+  /** Path MTU discovery for the other nodes. */
   readonly paths: Paths;
   readonly remotes: RemoteEndpoints;
   readonly follower: RecordFollower;
@@ -69,7 +68,7 @@ export class Session {
   readonly #jobs: ReturnType<typeof jobsOfUpdate>;
   readonly #featureJobs: readonly (readonly [Job, NodeJob])[];
   readonly #removal: Job;
-  /** Resolves when this host has the cluster's networks, and the session knows the other nodes. */
+  /** Resolves once this host has created the cluster networks and knows the other nodes. */
   readonly ready: Promise<void>;
   #markReady = () => {};
 
@@ -129,23 +128,23 @@ export class Session {
     return this.#gossip.gossip;
   }
 
-  /** Why this host has no WireGuard, no manager's server or no gossip. Undefined if it has what its role needs. */
+  /** The error, if any, that kept WireGuard, the manager server or gossip from starting. */
   get startFailure(): unknown {
     return this.#wireguard.failure ?? this.#jobs.role.failure ?? this.#jobs.gossip.failure;
   }
 
-  /** The error by which a manager has said that this node was removed, or that this host is its clone. */
+  /** The manager's error if this node was removed or found to be a clone. */
   get removal(): unknown {
     return this.#removal.failure;
   }
 
-  /** Takes part in the cluster until {@link close}. */
+  /** Starts the background jobs, which run until {@link close}. */
   run(): void {
     const { managers } = this;
     const repeat = (name: string, pauseMs: number, work: () => unknown) =>
       void this.#group.add(name).repeat({ pauseMs }, work);
     this.role.begin();
-    void this.#tellPlugins(); // after a reboot, containers start before the first update has ended
+    void this.#tellPlugins(); // after a reboot, containers start before the first update ends
     repeat("host", checkHostEveryMs, () => this.update());
     repeat("choice of a manager", checkManagerEveryMs, () => managers.check());
     repeat(
@@ -164,14 +163,17 @@ export class Session {
     this.#heartbeats.run();
   }
 
-  /** Makes the host match the records. Each step needs those before it. Calls during one update share the next one. Never rejects. */
+  /**
+   * Reconciles the host with the records, in dependency order. Calls made during an update are coalesced into
+   * the next one. Never rejects.
+   */
   update(): Promise<void> {
     this.#next ??= this.#lock.run("update", async () => {
       await Promise.resolve(); // until #next is set
       this.#next = undefined;
       const { records } = this.#init;
       const jobs = this.#jobs;
-      const isKnown = records.own !== undefined; // the records may arrive meanwhile
+      const isKnown = records.own !== undefined; // records may arrive mid-update
       await jobs.records.attempt(() => records.save());
       await this.tunnels.keepGuard();
       await this.#wireguard.keep();
@@ -191,14 +193,14 @@ export class Session {
     return this.#next;
   }
 
-  /** Runs `work` while no {@link update} runs. */
+  /** Runs `work` with the {@link update} lock held. */
   betweenUpdates(work: () => Promise<void>): Promise<void> {
     return this.#lock.run("update", work);
   }
 
   /**
-   * Finds how large the packets to the other nodes may be, and tells the managers. Asks only those that answer, and again only
-   * after some minutes, or at once with `again`. Never rejects.
+   * Probes the path MTU to live nodes and reports it to the managers. Results are cached for a few minutes
+   * unless `again` is set. Never rejects.
    */
   async checkPaths({ again = false } = {}): Promise<void> {
     await this.#jobs.paths.attempt(async () => {
@@ -208,7 +210,7 @@ export class Session {
     });
   }
 
-  /** Returns the nodes that take no tasks or have a warning, and why. A worker knows only of itself. */
+  /** Returns the nodes that are not ready or have a warning. A worker only knows about itself. */
   unready(): readonly (NodeStatus & { readonly hostname: string })[] {
     const { manager } = this.role;
     const { nodes, own } = this.#init.records;
@@ -220,7 +222,7 @@ export class Session {
     return all.filter(({ reason }) => reason !== "");
   }
 
-  /** Tells a manager that this node's daemon ends, and why. Afterwards call {@link close}. Never rejects. */
+  /** Sends a shutdown notice to a manager. Call {@link close} afterward. Never rejects. */
   async sayGoodbye(reason: Goodbye["Reason"]): Promise<void> {
     const { records, overlay, log } = this.#init;
     const { own } = records;
@@ -242,7 +244,7 @@ export class Session {
     if (reason === "restart") await this.remotes.anticipate();
   }
 
-  /** Stops at once. The other nodes keep this node's endpoints for a while. With `leaves`, they forget them. */
+  /** Stops immediately. Peers keep this node's endpoints for a while unless `leaves` is set. */
   async close({ leaves = false } = {}): Promise<void> {
     this.#closed.abort();
     await this.#halt(leaves);
@@ -261,12 +263,15 @@ export class Session {
     this.remotes.checkDoubted();
     this.addresses.onRecords(news);
     if (!news.needsUpdate) return;
-    await this.tunnels.keepGuard(); // a new node trusts this one at once, and an update may wait for a manager
-    await this.#wireguard.keep(); // a removed node's key must not wait either
-    void this.update(); // further changes may arrive before it begins
+    await this.tunnels.keepGuard(); // new nodes rely on the guard now; update() may block on a manager
+    await this.#wireguard.keep(); // revoke a removed node's key right away
+    void this.update(); // not awaited, so changes coalesce
   }
 
-  /** A removed node never returns, so it stops all its work. So does a clone, which would else take the node's place at its next restart. */
+  /**
+   * Stops all work, since removal is permanent. A clone must stop too, or it would take over when the
+   * original restarts.
+   */
   async #onRemoved(error: WeftError): Promise<void> {
     this.#removal.fail(error);
     this.#init.records.isClone = error.code === "NODE_CLONED";
@@ -276,7 +281,7 @@ export class Session {
     await this.#wireguard.giveUp();
   }
 
-  /** Tells network plugins of the cluster's hosts. Nothing waits for this, because a plugin can take long to answer. */
+  /** Sends node discovery events to network plugins. Never awaited, because plugins can be slow. */
   async #tellPlugins(): Promise<void> {
     if (this.#isTellingPlugins) return;
     this.#isTellingPlugins = true;
@@ -289,9 +294,9 @@ export class Session {
     return this.gossip?.isAlive(node) ?? false;
   }
 
-  /** Returns what this node's next heartbeat says. */
+  /** Builds the next heartbeat's payload. */
   #words(): Omit<Heartbeat, "Run"> {
-    // While no manager answers, the missing records say nothing about this node. A manager that returns would move its new tasks.
+    // Don't blame this node for a manager outage, or the recovered manager would move its new tasks.
     const isHeard = this.#heartbeats.job.failure === undefined;
     const { failure } = this.addresses.job;
     return {

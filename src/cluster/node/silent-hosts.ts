@@ -4,7 +4,6 @@ import type { HostProbes } from "../host-probes.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-/** The parts of a node that {@link SilentHosts} uses. */
 export interface SilentHostsInit {
   readonly records: Pick<NodeRecords, "fabric" | "goodbyes" | "networks">;
   readonly controller: Pick<Controller, "remotes">;
@@ -12,18 +11,18 @@ export interface SilentHostsInit {
   readonly probes: Pick<HostProbes, "probe">;
 }
 
-/** After this time without a sign of life, in ms, a host's containers count as dead. Gossip needs longer to give a node up. */
+/** A host's containers are presumed dead after this long with no reply. Faster than gossip. */
 const deadMs = 3000;
-/** How many containers of a host are probed. One that answers is enough. */
+/** Maximum containers to probe per host. One reply is enough. */
 const mostProbed = 3;
 
 /**
- * Finds out whether the containers of nodes that gossip does not hear still answer. The kernel carries packets without the
- * daemon, and any node can forge the news that another one is dead.
+ * Checks whether containers are still reachable on nodes that gossip has lost. The kernel keeps forwarding
+ * without the daemon, and any node can forge a report that another is dead.
  */
 export class SilentHosts {
   readonly #init: SilentHostsInit;
-  /** Since when each node is silent, in ms of the monotonic clock. */
+  /** When each node went silent, in monotonic ms. */
   #since = new Map<Id, number>();
   #dead = new Set<Id>();
 
@@ -31,12 +30,15 @@ export class SilentHosts {
     this.#init = init;
   }
 
-  /** Whether a silent node's containers do not answer, or its daemon has been away for too long. It stays so until gossip hears the node. */
+  /**
+   * Whether a node's containers are unreachable or its restart grace period has expired. Stays true until
+   * gossip sees the node again.
+   */
   isDead(node: Id): boolean {
     return this.#dead.has(node);
   }
 
-  /** Probes the hosts of all nodes that are silent now. Returns whether {@link isDead} has become true for one. */
+  /** Probes the hosts of the `silent` nodes. Returns whether any was newly marked dead. */
   look(silent: readonly NodeRecord[]): boolean {
     const { records, clock } = this.#init;
     const { fabric } = records;
@@ -53,14 +55,14 @@ export class SilentHosts {
     return [...this.#dead].some((id) => !former.has(id));
   }
 
-  /** Probes a node, and returns when there was last a sign that its containers run, in ms of the monotonic clock. */
+  /** Probes a node and returns when its containers last appeared alive, in monotonic ms. */
   #lastSign({ id, address }: NodeRecord, port: number): number {
     const { records, controller, probes } = this.#init;
     const { answered, accepted } = probes.probe(id, { address, port });
     if (answered === accepted || records.goodbyes.get(id)?.Reason === "restart") return answered;
-    // The daemon has ended without a word, or the host has restarted without weft. Only a container can tell, through the tunnel.
+    // Either the daemon crashed or the host rebooted without weft. Probe containers to tell which.
     const containers = records.networks
-      .toSorted((a, b) => Number(b.driver === "overlay") - Number(a.driver === "overlay")) // the host may have no way into the others
+      .toSorted((a, b) => Number(b.driver === "overlay") - Number(a.driver === "overlay")) // the host may have no route to the others
       .flatMap((network) => controller.remotes(network.id))
       .filter(({ node, names }) => node === id && names.length > 0)
       .flatMap(({ addresses }) => addresses.slice(0, 1))

@@ -9,7 +9,7 @@ import {
   prefixOf,
 } from "../../core/index.ts";
 
-/** Returns at most `most` sorted prefixes that cover the given ones. The longest prefixes are widened first. `most` is at least 2. */
+/** Aggregates prefixes into a sorted list of at most `most` (>= 2), widening the longest first. */
 export function summarise(prefixes: readonly Prefix[], most: number): Prefix[] {
   let summary = new Set(prefixes);
   for (let longest = 31; summary.size > most; longest--) {
@@ -22,7 +22,7 @@ export function summarise(prefixes: readonly Prefix[], most: number): Prefix[] {
   return [...summary].sort();
 }
 
-/** Leaves out the prefixes that lie in another one. So the addresses that a host changes within its subnet are no news. */
+/** Drops prefixes contained in another, so address changes within a subnet cause no update. */
 export function withoutNested(prefixes: readonly Prefix[]): readonly Prefix[] {
   const outer: Prefix[] = [];
   // A prefix sorts directly before those that it contains.

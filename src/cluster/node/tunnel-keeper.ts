@@ -4,7 +4,6 @@ import type { OverlayFacts, TunnelEnds } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { refuseTakenPorts } from "./tunnel-ports.ts";
 
-/** The parts of a node that {@link TunnelKeeper} uses. */
 export interface TunnelKeeperInit {
   readonly controller: Pick<Controller, "planHost">;
   readonly overlay: Pick<OverlayFacts, "tunnelEnds">;
@@ -12,14 +11,14 @@ export interface TunnelKeeperInit {
   readonly jobs: Jobs;
 }
 
-/** Keeps what every node needs for the cluster's tunnels, also without a network: their guard and their ports. */
+/** Maintains the tunnel guard (firewall rules) and UDP ports, needed even with no networks. */
 export class TunnelKeeper {
   readonly #init: TunnelKeeperInit;
   readonly #guardJob: Job;
   readonly #portsJob: Job;
-  /** What the guard was last made from. */
+  /** The inputs the guard was last built from. */
   #guarded: TunnelEnds | undefined;
-  /** The address and port for which this host holds the ports. Undefined while another program may have one. */
+  /** The address and port currently bound. Undefined while another process may be using a port. */
   #held: Pick<TunnelEnds, "own" | "port"> | undefined;
   #hasHeld = false;
 
@@ -29,12 +28,12 @@ export class TunnelKeeper {
     this.#portsJob = init.jobs.add("ports of the tunnels");
   }
 
-  /** Whether this host has the ports of the tunnels. */
+  /** Whether the tunnel ports are bound. */
   get hasPorts(): boolean {
     return this.#hasHeld && this.#portsJob.failure === undefined;
   }
 
-  /** Makes the guard match the nodes' records. Never rejects. */
+  /** Reconciles the tunnel guard with the node records. Never rejects. */
   async keepGuard(): Promise<void> {
     const { controller, overlay } = this.#init;
     await this.#guardJob.attempt(async () => {
@@ -46,7 +45,7 @@ export class TunnelKeeper {
     });
   }
 
-  /** Takes the ports. Looks for other programs with a port until there is none, or once more with `again`. Never rejects. */
+  /** Binds the tunnel ports. Once bound, rechecks for conflicts only with `again`. Never rejects. */
   async keepPorts({ again = false } = {}): Promise<void> {
     const { controller, overlay, facts } = this.#init;
     await this.#portsJob.attempt(async () => {

@@ -3,8 +3,8 @@ import { tunnelPorts } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 
 /**
- * Throws PORT_IN_USE if another program has a port of the tunnels of a cluster with this data path port. The guard would drop that
- * program's packets, and a program's socket keeps weft's tunnels from coming up.
+ * Throws PORT_IN_USE if another process uses a tunnel port derived from `dataPort`. The tunnel guard would
+ * drop its packets, and its socket would keep the tunnels from coming up.
  */
 export function refuseTakenPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPort: number): void {
   const { clear, encrypted } = tunnelPorts(dataPort);
@@ -18,7 +18,7 @@ export function refuseTakenPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPor
   }
 }
 
-/** Throws PORT_IN_USE if anything has this UDP port, also weft's own link. `advice` names a second way out. */
+/** Throws PORT_IN_USE if the UDP port is taken, even by weft. `advice` suggests an alternative. */
 export function refuseTakenWireguardPort(
   facts: Pick<HostFacts, "udpPortUsers">,
   port: number,
@@ -32,7 +32,7 @@ export function refuseTakenWireguardPort(
     );
 }
 
-/** Throws INVALID_OPTION if the gossip of a new cluster would need a port of its tunnels. */
+/** Throws INVALID_OPTION if the gossip port conflicts with a tunnel port. */
 export function refuseSharedPort(dataPort: number, gossipPort: number): void {
   const { clear, encrypted } = tunnelPorts(dataPort);
   if (gossipPort !== clear && gossipPort !== encrypted) return;

@@ -8,17 +8,17 @@ import { isUnanswered, type PluginParts, unlessRefused } from "./plugin-parts.ts
 import { allocationTable, asFailure, type Draft, draftTable } from "./records.ts";
 import { Repetitions } from "./repetitions.ts";
 
-/** What a driver adds to a network's options. All nodes get them. */
+/** Options a driver adds to a network. Size-limited because they are replicated to all nodes. */
 const AllocatedOptions = z
   .record(z.string(), z.string())
   .refine((options) => JSON.stringify(options).length <= 16_384);
 
-/** The leader's work with one network driver of global scope. Only one {@link run} is under way at a time. */
+/** Makes the leader's calls to one global-scope network driver. Runs must not overlap. */
 export class DriverWork {
   readonly #parts: PluginParts;
   readonly #name: string;
   readonly #repetitions: Repetitions;
-  /** Whether this host's driver knows the existing networks. A former leader may have allocated them at another host's. */
+  /** Whether the local driver knows the existing networks, which another leader may have allocated. */
   #isReplayed = false;
 
   constructor(parts: PluginParts, name: string) {
@@ -27,7 +27,7 @@ export class DriverWork {
     this.#repetitions = new Repetitions(name, parts.log);
   }
 
-  /** Frees the networks that are gone or were left unfinished, and then allocates the new ones. Throws if the driver does not answer. */
+  /** Frees removed or abandoned networks, then allocates new ones. Throws if the driver is down. */
   async run(): Promise<void> {
     const {
       manager: { store },
@@ -40,7 +40,7 @@ export class DriverWork {
     if (gone.length + drafts.length === 0) return;
     try {
       const driver = await drivers.network(this.#name);
-      await store.transact(() => {}); // this manager may lack the former leader's last commits
+      await store.transact(() => {}); // catch up on the previous leader's commits
       for (const id of gone) {
         if (!(await this.#markReturning(id))) continue;
         await this.#repetitions.attempt(id, async () => driver.freeNetwork?.(id));
@@ -59,7 +59,7 @@ export class DriverWork {
     }
   }
 
-  /** Returns false if the network exists after all. */
+  /** Marks an allocation for release. Returns false if the network turns out to exist. */
   #markReturning(network: Id): Promise<boolean> {
     return this.#parts.manager.store.transact((transaction) => {
       if (existing(transaction, network) !== undefined) return false;
@@ -107,7 +107,7 @@ export class DriverWork {
     const options = { ...network.options, ...answer.data };
     await store.transact((transaction) => {
       const draft = draftTable.get(transaction, id);
-      // The manager that asked may have given up, and another leader may have freed the network.
+      // The requesting manager may have timed out, or another leader may have freed the network.
       const allocation = allocationTable.get(transaction, id);
       if (draft && !draft.failure && allocation && !allocation.isReturning)
         putDraft(transaction, { network: { ...network, options }, asksDriver: false });

@@ -24,16 +24,16 @@ import {
 import { Repetitions } from "./repetitions.ts";
 import { UnneededLeases } from "./unneeded-leases.ts";
 
-/** A replay calls the plugin for each address. So a refusal leads to one only after this time, in ms. */
+/** Minimum interval between replays, since a replay calls the plugin once per address. */
 const replayEveryMs = 10_000;
 
-/** The leader's work with one IPAM plugin. Only one {@link run} is under way at a time. */
+/** Makes the leader's calls to one IPAM plugin. Runs must not overlap. */
 export class IpamWork {
   readonly #parts: PluginParts;
   readonly #name: string;
   readonly #unneeded: UnneededLeases;
   readonly #repetitions: Repetitions;
-  /** When the plugin was last reminded of what it has given. Undefined if it may have started again since. */
+  /** When leases were last replayed to the plugin. Undefined if it may have restarted since. */
   #replayed: number | undefined;
 
   constructor(parts: PluginParts, name: string) {
@@ -43,22 +43,22 @@ export class IpamWork {
     this.#unneeded = new UnneededLeases(parts.manager, name);
   }
 
-  /** Gives back what the cluster no longer needs, and then gets what the managers have ordered. Throws if the plugin does not answer. */
+  /** Releases unneeded leases, then serves pending requests. Throws if the plugin is unreachable. */
   async run(): Promise<void> {
     const { manager, drivers, log } = this.#parts;
     const isUnsettled = await this.#unneeded.mark();
     if (!isUnsettled && this.#drafts().length + this.#orders().length === 0) return;
-    await manager.store.transact(() => {}); // this manager may lack the former leader's last commits
+    await manager.store.transact(() => {}); // catch up on the previous leader's commits
     const [drafts, orders] = [this.#drafts(), this.#orders()];
     try {
       const plugin = await drivers.ipam(this.#name);
       const leases = new Leases(manager, plugin, log, this.#repetitions);
-      // A plugin that has forgotten its pools would give one of them to a new network.
+      // Replay first, or a plugin that lost its state could hand an existing pool to a new network.
       if (this.#replayed === undefined || (drafts.length > 0 && this.#isReplayOld))
         await this.#replay(plugin, leases);
       await leases.askAgain();
       await this.#unneeded.mark();
-      // This comes first. A release that the former leader has sent already would else free what the plugin has given anew.
+      // Release first: repeating the previous leader's release later could free a new allocation.
       await leases.giveBack();
       for (const draft of drafts)
         await this.#allocate(leases.driverFor(draft.network.id), draft).catch((error) =>
@@ -84,7 +84,7 @@ export class IpamWork {
     this.#replayed = this.#parts.manager.clock.monotonic();
   }
 
-  /** A plugin that has started again between two calls shows that only by a refusal. */
+  /** A rejected request is the only sign that a plugin restarted between calls. */
   #mayHaveForgotten({ capabilities }: IpamDriver, error: unknown): boolean {
     return capabilities.requiresRequestReplay && !isUnanswered(error) && this.#isReplayOld;
   }
@@ -105,7 +105,7 @@ export class IpamWork {
     );
   }
 
-  /** Gets the subnets of a new network. */
+  /** Allocates the subnets for a new network. */
   async #allocate(plugin: IpamDriver, { network, wanted }: Draft): Promise<void> {
     if (wanted === undefined) return;
     const configs = parseNetworkConfig({
@@ -126,17 +126,17 @@ export class IpamWork {
       const held = poolLeaseTable
         .list(transaction, `${network.id}/`)
         .filter(({ answer, isReturning }) => answer && !isReturning);
-      // The manager that asked may have given up, and another leader may have given the pools back.
+      // The requesting manager may have timed out, or another leader may have released the pools.
       if (draft?.wanted === undefined || draft.failure || held.length !== pools.length) return;
       refuseUsedSubnets(transaction, network, subnets);
       putDraft(transaction, { network: { ...network, subnets }, asksDriver: draft.asksDriver });
     });
   }
 
-  /** Gets the chosen addresses of an order, and at least one of the others. */
+  /** Leases all of the `chosen` addresses, and at least one of the `count` dynamic ones. */
   async #fulfil(leases: Leases, key: string, { network, subnet, chosen, count }: AddressLack): Promise<void> {
     const { store } = this.#parts.manager;
-    if (!orderTable.has(store, key)) return; // the manager has given up
+    if (!orderTable.has(store, key)) return; // the requester timed out
     const { ipam: { options = {} } = {}, subnets } = networkIn(store, network);
     const wanted = subnets.find((one) => one.subnet === subnet);
     const pool = poolLeaseTable
@@ -150,7 +150,7 @@ export class IpamWork {
         await leases.takeAddress(network, pool, { address, options });
     let given = 0;
     try {
-      // A plugin that has lost its state gives each known address once more.
+      // A plugin that lost its state may hand out every known address again.
       for (let tries = count + known.length; given < count && tries > 0; tries--) {
         const address = await leases.takeAddress(network, pool, { options });
         if (address === undefined) continue;
@@ -169,12 +169,12 @@ export class IpamWork {
         "INVALID_DRIVER_RESPONSE",
         `plugin ${this.#name} gives only addresses that are in use`,
       );
-    // A transaction may need many addresses, and takes none before it has all.
+    // Keep the leases: a transaction that needs many addresses uses none until it has them all.
     if (count > 0) this.#unneeded.keepLonger(network);
     await store.transact((transaction) => orderTable.delete(transaction, key));
   }
 
-  /** Tells the managers of a refusal. Throws an error after which the plugin may hold something unknown. */
+  /** Records a rejection for the requester. Rethrows if the outcome of the plugin call is unknown. */
   async #fail(error: unknown, drafts: readonly Draft[], orders: readonly Order[]): Promise<void> {
     if (isUnanswered(error)) throw error;
     await this.#record(error, drafts, orders);
@@ -195,7 +195,7 @@ export class IpamWork {
 
 type Order = readonly [key: string, lack: AddressLack];
 
-/** A plugin may name a gateway unasked. An overlay network has none, and only keeps the address free. */
+/** A plugin may return an unrequested gateway. Overlay networks have none and just reserve it. */
 function subnetOf(
   driver: string,
   { family, addressSpace, pool, ...given }: AllocatedPool,

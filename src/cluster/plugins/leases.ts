@@ -33,12 +33,13 @@ import {
 import type { Repetitions } from "./repetitions.ts";
 
 /**
- * The option that names a request. Docker's protocol cannot ask what became of a request whose answer was lost. So weft sends it
- * again with the same name, and a plugin that knows the name gives the same answer.
+ * The option that carries an idempotency key. Docker's plugin protocol cannot query the outcome of a request
+ * whose response was lost, so weft resends it with the same key, and a plugin that supports the option
+ * returns the same result.
  */
 const requestOption = "weft.request";
 
-/** Calls an IPAM plugin, and keeps a record of everything that it may hold for the cluster. All methods throw the plugin's errors. */
+/** Calls an IPAM plugin and records every lease it may hold. Methods propagate plugin errors. */
 export class Leases {
   readonly #manager: ManagerParts;
   readonly #plugin: IpamDriver;
@@ -52,7 +53,7 @@ export class Leases {
     this.#log = log;
   }
 
-  /** Returns the plugin as the driver of a new network. It releases nothing, because the records say what has to go back. */
+  /** Wraps the plugin for a new network. Releases are no-ops, as the lease records drive cleanup. */
   driverFor(network: Id): IpamDriver {
     const { name, capabilities, defaultAddressSpaces } = this.#plugin;
     const pools = new Map<string, PoolLease>();
@@ -73,7 +74,7 @@ export class Leases {
     };
   }
 
-  /** Gets an address. Returns undefined if the plugin has given one that the cluster has already. */
+  /** Leases an address. Returns undefined if the plugin returns one the cluster already holds. */
   async takeAddress(
     network: Id,
     { poolId, pool }: PoolLease,
@@ -82,7 +83,7 @@ export class Leases {
   ): Promise<IpAddress | undefined> {
     const { store, random } = this.#manager;
     const id = newId(random);
-    // The address has no endpoint yet, and will have several over time.
+    // Use a random MAC: the address has no endpoint yet and will have several over time.
     const mac = this.#plugin.capabilities.requiresMacAddress ? { [macAddressOption]: randomMac(random) } : {};
     const request = { ...compact({ address }), options: { ...options, ...mac, [requestOption]: id } };
     const record = { plugin: this.#plugin.name, network, poolId, pool, request, ...compact({ isOfNetwork }) };
@@ -90,7 +91,7 @@ export class Leases {
     return this.#askAddress(`${network}/${id}`, record);
   }
 
-  /** Sends the requests again whose answers were lost, so that what the plugin has given can go back. */
+  /** Resends requests whose responses were lost, so that any resulting lease can be released. */
   async askAgain(): Promise<void> {
     const again = async (table: Pick<Table<unknown>, "delete">, key: string, ask: () => Promise<unknown>) => {
       const [network, request] = key.split("/");
@@ -106,7 +107,7 @@ export class Leases {
         await again(addressLeaseTable, key, () => this.#askAddress(key, record));
   }
 
-  /** Gives back what is marked as returning: first the addresses, and then their pools. */
+  /** Releases the leases marked for release: addresses first, then pools. */
   async giveBack(): Promise<void> {
     const { store } = this.#manager;
     for (const [key, { isReturning, poolId, answer }] of this.#own(addressLeaseTable)) {
@@ -117,7 +118,7 @@ export class Leases {
     for (const [key, { isReturning, answer }] of this.#own(poolLeaseTable)) {
       if (!isReturning || answer === undefined) continue;
       await this.#repetitions.attempt(key, async () => {
-        const gateway = gatewayOf(answer); // Docker releases the gateway that came with the pool too
+        const gateway = gatewayOf(answer); // like Docker, also release the pool's gateway
         if (gateway !== undefined) await this.#plugin.releaseAddress(answer.poolId, gateway);
         await this.#plugin.releasePool(answer.poolId);
       });
@@ -125,7 +126,7 @@ export class Leases {
     }
   }
 
-  /** Reminds a plugin that forgets of all that it has given. It may refuse what it still knows. */
+  /** Replays all leases to a stateless plugin, which may reject those it still knows. */
   async replay(): Promise<void> {
     for (const [key, { request, answer }] of this.#own(poolLeaseTable)) {
       if (answer === undefined) continue;
@@ -142,7 +143,7 @@ export class Leases {
           .catch(unlessRefused);
   }
 
-  /** A plugin that counts its pools has other ids for them after a replay. */
+  /** Updates a pool's ID. A plugin with sequential IDs assigns different ones after a replay. */
   #rename(key: string, poolId: string): Promise<void> {
     return this.#manager.store.transact((transaction) => {
       const lease = poolLeaseTable.get(transaction, key);
@@ -178,7 +179,7 @@ export class Leases {
     );
     const isKnown = await this.#manager.store.transact((transaction) => {
       refuseSettled(poolLeaseTable.get(transaction, key));
-      // A release would free the pool of the other network.
+      // Drop a duplicate pool without releasing it, which would free it for the other network too.
       const isKnown = leasesOf(transaction, poolLeaseTable, record.plugin).some(
         ([, other]) => other.answer?.poolId === answer.poolId,
       );
@@ -201,7 +202,7 @@ export class Leases {
     const answer = given && addressPart(given);
     return this.#manager.store.transact((transaction) => {
       refuseSettled(addressLeaseTable.get(transaction, key));
-      // A plugin that has lost its state gives an address twice. A release would free the address that is in use.
+      // A plugin that lost its state can return a duplicate. Don't release it: the address is in use.
       const isKnown = addressLeaseTable
         .list(transaction, `${record.network}/`)
         .some((other) => other.answer === answer);
@@ -211,7 +212,7 @@ export class Leases {
     });
   }
 
-  /** Forgets a request that the plugin refuses. */
+  /** Calls the plugin, and deletes the lease record if the request is rejected. */
   async #ask<T>(table: Pick<Table<unknown>, "delete">, key: string, call: () => Promise<T>): Promise<T> {
     try {
       return await call();
@@ -222,7 +223,7 @@ export class Leases {
     }
   }
 
-  /** Yields the plugin's leases as they are when their turn comes. Another leader may have settled some meanwhile. */
+  /** Yields the plugin's leases, rereading each in case another leader has changed it. */
   *#own<Lease extends { readonly plugin: string }>(table: Table<Lease>): Iterable<readonly [string, Lease]> {
     const { store } = this.#manager;
     for (const [key] of leasesOf(store, table, this.#plugin.name)) {
@@ -240,11 +241,11 @@ function gatewayOf({ data }: PoolLease): IpAddress | undefined {
   try {
     return addressPart(parseInterfaceAddress(data[gatewayOption] ?? ""));
   } catch {
-    return undefined; // there is none, or the network's creation has failed for this reason
+    return undefined; // no gateway, or an invalid one that failed network creation
   }
 }
 
-/** Two managers may lead for a moment. The other one may have asked again, and given the answer back. */
+/** Two leaders can briefly overlap. The other may have resent the request and released the lease. */
 function refuseSettled(record: PoolRecord | AddressRecord | undefined): void {
   if (record === undefined || record.answer !== undefined)
     throw new WeftError("NOT_A_MANAGER", "another manager has become the leader meanwhile: try again");

@@ -5,13 +5,13 @@ import { leaderOf } from "../manager/cluster-records.ts";
 import { type ClusterNetwork, networkIn, networkTable, nodeTable } from "../manager/records.ts";
 import { type AddressLack, type Draft, draftTable, type Failure, orderTable } from "./records.ts";
 
-/** How long a manager waits for the leader, in ms. A node waits 10 s for its addresses, and should hear why it gets none. */
+/** How long to wait for the leader. Address requests must fail before the node's 10 s timeout. */
 const patienceMs = { network: 60_000, addresses: 8000 };
 const checkEveryMs = 10;
-/** The leader fulfils one order after the other, so a large one would hold up the other nodes. */
+/** The leader handles requests sequentially, so a large one would block other nodes. */
 const mostOrdered = 4;
 
-/** Records how far a new network is. The nodes get the network when no plugin is left to ask. */
+/** Saves a network draft, or publishes it as a network once no plugin calls remain. */
 export function putDraft(transaction: Transaction, draft: Draft): void {
   const { network, wanted, asksDriver } = draft;
   if (wanted !== undefined || asksDriver) {
@@ -22,7 +22,10 @@ export function putDraft(transaction: Transaction, draft: Draft): void {
   networkTable.put(transaction, network.id, network);
 }
 
-/** Waits until the leader has asked the plugins of a new network. Throws their errors, and PLUGIN_UNREACHABLE; then there is no network. */
+/**
+ * Waits for the leader to allocate a new network through its plugins. Throws plugin errors or
+ * PLUGIN_UNREACHABLE, in which case the network is discarded.
+ */
 export async function untilAllocated({ store, clock }: ManagerParts, id: Id): Promise<ClusterNetwork> {
   const isSettled = () => !draftTable.has(store, id) || draftTable.get(store, id)?.failure !== undefined;
   await waitUntil(clock, { withinMs: patienceMs.network, everyMs: checkEveryMs }, isSettled);
@@ -36,7 +39,10 @@ export async function untilAllocated({ store, clock }: ManagerParts, id: Id): Pr
   throw errorOf(store, draft.failure ?? tooLate(plugin, patienceMs.network));
 }
 
-/** Lets the leader get some of the lacking addresses from a network's IPAM plugin. Throws the plugin's errors, and PLUGIN_UNREACHABLE. */
+/**
+ * Asks the leader to lease a batch of the missing addresses from the IPAM plugin. Throws plugin errors or
+ * PLUGIN_UNREACHABLE.
+ */
 export async function orderAddresses(
   { store, clock, random }: ManagerParts,
   plugin: string,
@@ -60,7 +66,7 @@ function tooLate(plugin: string | undefined, ms: number): Failure {
   };
 }
 
-/** The user has to mend a missing plugin on the leader, which may be another host. */
+/** Names the leader in plugin availability errors, since that is the host the user must fix. */
 function errorOf(reader: StoreReader, { code, message }: Failure): WeftError {
   if (code !== "PLUGIN_UNREACHABLE" && code !== "DRIVER_NOT_FOUND") return new WeftError(code, message);
   const leader = leaderOf(reader);

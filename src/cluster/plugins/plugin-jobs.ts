@@ -6,12 +6,12 @@ import { IpamWork } from "./ipam-work.ts";
 import type { PluginParts } from "./plugin-parts.ts";
 import { allocationTable, draftTable, orderTable, poolLeaseTable } from "./records.ts";
 
-/** How often the leader looks for what it can give back to a plugin, in ms. */
+/** How often the leader checks for leases to release. */
 const giveBackEveryMs = 2000;
-/** A failed order is deleted after this time, in ms. The manager that has waited for it has ended then. */
+/** How long a failed request is kept. After that, the requesting manager is assumed to be gone. */
 const failedForMs = 10_000;
 
-/** Returns the leader's job that runs one further job for each plugin in use. So a plugin that hangs holds up no other. */
+/** Returns the leader job that spawns a job per plugin, so a hung plugin cannot block the others. */
 export function pluginJob(parts: PluginParts, jobs: Jobs): LeaderJob {
   const { store, clock } = parts.manager;
   const running = new Map<string, Job>();

@@ -3,19 +3,19 @@ import { isWeftError } from "../../core/index.ts";
 import type { ManagerParts } from "../feature.ts";
 import type { NodeLog } from "../node/node-log.ts";
 
-/** What the leader needs to call plugins. */
+/** Dependencies for the leader's plugin calls. */
 export interface PluginParts {
   readonly manager: ManagerParts;
   readonly drivers: Pick<HostDrivers, "network" | "ipam">;
   readonly log: NodeLog;
 }
 
-/** Whether a plugin may have done what it was asked, although the call has failed. */
+/** Whether a call failed without a response, so the plugin may still have carried it out. */
 export function isUnanswered(error: unknown): boolean {
   return isWeftError(error, "PLUGIN_UNREACHABLE") || isWeftError(error, "DRIVER_NOT_FOUND");
 }
 
-/** Throws the error of a call, unless the plugin has refused the call. A plugin may refuse what it has done before. */
+/** Ignores a plugin's rejection, which is expected for repeated calls. Rethrows other errors. */
 export function unlessRefused(error: unknown): undefined {
   if (isUnanswered(error)) throw error;
   return undefined;

@@ -1,5 +1,5 @@
-// Only the leader calls plugins about the cluster's networks. The other managers order what they need by these records. The leader
-// records each request before it sends it, so the next leader knows what a plugin may hold.
+// Only the leader calls plugins for cluster networks; other managers queue requests in these tables. Each
+// call is recorded before it is sent, so the next leader knows what a plugin may hold.
 
 import { z } from "zod";
 import {
@@ -26,37 +26,37 @@ import {
 import { type AnyTable, ClusterTable } from "../cluster-table.ts";
 import { ClusterNetwork } from "../manager/records.ts";
 
-/** Why the leader has given an order up. */
+/** The error from a failed plugin request. */
 const Failure = recordOf({
   code: z.custom<ErrorCode>((code) => typeof code === "string" && Object.hasOwn(errorCatalogue, code)),
   message: z.string(),
 });
 export type Failure = z.infer<typeof Failure>;
 
-/** Returns an error as a record. A driver of the library can throw anything. */
+/** Converts an error for storage. In-process drivers can throw any value. */
 export function asFailure(error: unknown): Failure {
   return { code: isWeftError(error) ? error.code : "INVALID_DRIVER_RESPONSE", message: messageOf(error) };
 }
 
-/** A network that waits for plugins. Its name, its VNI and its subnets are taken already. */
+/** A network awaiting plugin allocation. Its name, VNI and subnets are already reserved. */
 const Draft = recordOf({
   network: ClusterNetwork,
-  /** What the IPAM plugin has to give. Absent when the network has its subnets. */
+  /** What to request from the IPAM plugin. Unset once the network has its subnets. */
   wanted: recordOf({
     ipv6: z.boolean(),
     subnets: arrayOf(SubnetConfig),
     gateways: arrayOf(FamilyNumber),
   }).optional(),
-  /** Whether the network's driver has to allocate it then. */
+  /** Whether the network driver must also allocate the network. */
   asksDriver: z.boolean(),
   failure: Failure.optional(),
 });
 export type Draft = z.infer<typeof Draft>;
 
-/** The drafts by the ids of their networks. */
+/** Network drafts, keyed by network ID. */
 export const draftTable = new ClusterTable({ name: "network-drafts", schema: Draft, audience: "managers" });
 
-/** Addresses that a manager lacks: the chosen ones, and `count` others. */
+/** The addresses a manager needs: the specific `chosen` ones, plus any `count` others. */
 export const AddressLack = recordOf({
   network: IdText,
   subnet: PrefixText,
@@ -65,7 +65,7 @@ export const AddressLack = recordOf({
 });
 export type AddressLack = z.infer<typeof AddressLack>;
 
-/** The orders for addresses, by random ids. The leader deletes an order when the plugin has given the addresses. */
+/** Pending address requests, keyed by random ID. The leader deletes each once it is fulfilled. */
 export const orderTable = new ClusterTable({
   name: "address-orders",
   schema: recordOf({ ...AddressLack.unwrap().shape, plugin: z.string(), failure: Failure.optional() }),
@@ -75,11 +75,11 @@ export const orderTable = new ClusterTable({
 const lease = {
   plugin: z.string(),
   network: IdText,
-  /** Set before the leader gives it back. Nobody may use it from then on. */
+  /** Set before the leader releases the lease, after which it must not be used. */
   isReturning: z.literal(true).optional(),
 };
 
-/** A request for a pool. Without an answer, the plugin may or may not have given one. */
+/** A pool request. Until a response is recorded, the plugin may or may not hold a pool. */
 const PoolRecord = recordOf({
   ...lease,
   request: recordOf({
@@ -93,40 +93,39 @@ const PoolRecord = recordOf({
 });
 export type PoolRecord = z.infer<typeof PoolRecord>;
 
-/** The pools that IPAM plugins were asked for, by `NETWORK/REQUEST`. */
+/** Pools requested from IPAM plugins, keyed by `NETWORK/REQUEST`. */
 export const poolLeaseTable = new ClusterTable({
   name: "pool-leases",
   schema: PoolRecord,
   audience: "managers",
 });
 
-/** A request for an address. Without an answer, the plugin may or may not have given one. */
+/** An address request. Until a response is recorded, the plugin may or may not hold an address. */
 const AddressRecord = recordOf({
   ...lease,
   poolId: z.string(),
   pool: PrefixText,
   request: recordOf({ address: AddressText.optional(), options: mapOf(z.string()) }),
   answer: AddressText.optional(),
-  /** Set for a gateway or an auxiliary address, which the network keeps until its end. */
+  /** Set for gateway and auxiliary addresses, which are held for the network's lifetime. */
   isOfNetwork: z.literal(true).optional(),
 });
 export type AddressRecord = z.infer<typeof AddressRecord>;
 
-/** The addresses that IPAM plugins were asked for, by `NETWORK/REQUEST`. */
+/** Addresses requested from IPAM plugins, keyed by `NETWORK/REQUEST`. */
 export const addressLeaseTable = new ClusterTable({
   name: "address-leases",
   schema: AddressRecord,
   audience: "managers",
 });
 
-/** The networks that drivers were asked to allocate, by their ids. */
+/** Networks that drivers were asked to allocate, keyed by network ID. */
 export const allocationTable = new ClusterTable({
   name: "network-allocations",
   schema: recordOf(lease),
   audience: "managers",
 });
 
-/** The tables of this file. */
 export const pluginTables: readonly AnyTable[] = [
   draftTable,
   orderTable,
@@ -135,7 +134,7 @@ export const pluginTables: readonly AnyTable[] = [
   allocationTable,
 ];
 
-/** Returns the addresses that a network's IPAM plugin has given for endpoints, whether somebody has them or not. */
+/** Returns the endpoint addresses leased from a network's IPAM plugin, assigned or not. */
 export function leasedIn(reader: StoreReader, network: Id): readonly IpAddress[] {
   return addressLeaseTable
     .list(reader, `${network}/`)

@@ -3,8 +3,8 @@ import type { NodeLog } from "../node/node-log.ts";
 const mostFailures = 3;
 
 /**
- * Gives up calls that a plugin fails at each time. Otherwise one such call would hold up all others for ever. A plugin that is away
- * uses up no repetition, because the leader finds it first.
+ * Abandons plugin calls that keep failing, so that one cannot block the rest forever. An unavailable plugin
+ * uses up no retries, because the leader's plugin lookup fails first.
  */
 export class Repetitions {
   readonly #plugin: string;
@@ -16,7 +16,7 @@ export class Repetitions {
     this.#log = log;
   }
 
-  /** Makes a call about the record `key`, and throws its error. Returns false without a call if it has failed too often. */
+  /** Runs `call` for record `key` and propagates its error. Returns false once retries run out. */
   async attempt(key: string, call: () => Promise<unknown>): Promise<boolean> {
     const failures = this.#failures.get(key) ?? 0;
     this.#failures.set(key, failures + 1);

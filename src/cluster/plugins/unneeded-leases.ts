@@ -12,16 +12,16 @@ import {
   poolLeaseTable,
 } from "./records.ts";
 
-/** How long the cluster keeps an address that nobody has, in ms. The manager that has ordered it takes it sooner. */
+/** How long an unassigned address stays leased. Long enough for its requester to assign it. */
 const idleMs = 10_000;
-/** Orders wait while addresses go back, and a worker can let thousands go at once. */
+/** Releases block new requests, and a worker can free thousands of addresses in one go. */
 const mostAtOnce = 16;
 
-/** Decides which pools and addresses go back to an IPAM plugin. */
+/** Decides which pools and addresses to release to an IPAM plugin. */
 export class UnneededLeases {
   readonly #manager: ManagerParts;
   readonly #plugin: string;
-  /** Since when nobody has each address, by its lease's key, in ms of the monotonic clock. */
+  /** When each address became unassigned, in monotonic ms, by lease key. */
   #idle = new Map<string, number>();
 
   constructor(manager: ManagerParts, plugin: string) {
@@ -29,7 +29,7 @@ export class UnneededLeases {
     this.#plugin = plugin;
   }
 
-  /** Marks what has to go back. Returns whether a lease has to go back, or waits for an answer. */
+  /** Marks unneeded leases. Returns whether any lease is awaiting release or a plugin response. */
   async mark(): Promise<boolean> {
     const { store, clock } = this.#manager;
     const now = clock.monotonic();
@@ -49,7 +49,7 @@ export class UnneededLeases {
     return hasAddresses || hasPools;
   }
 
-  /** Lets the time begin again for the idle addresses of a network. */
+  /** Resets the idle timers for a network's addresses. */
   keepLonger(network: Id): void {
     for (const key of this.#idle.keys()) if (key.startsWith(network)) this.#idle.delete(key);
   }
@@ -74,7 +74,7 @@ export class UnneededLeases {
   }
 }
 
-/** Whether a network uses what its plugin has given. A draft that still wants subnets starts anew, because its leader has ended. */
+/** Whether a network is using its leases. A draft left unfinished by a past leader starts over. */
 function hasSubnets(reader: StoreReader, network: Id): boolean {
   const draft = draftTable.get(reader, network);
   if (draft !== undefined) return draft.wanted === undefined && draft.failure === undefined;

@@ -3,17 +3,17 @@ import type { WireguardPeerObject } from "../../kernel/index.ts";
 import type { WireguardEndpoint, WireguardPeer } from "../../kernel/netlink/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
 
-// The times follow from WireGuard's own: https://www.wireguard.com/papers/wireguard.pdf, §6.
-/** A kernel answers packets within 10 s, also without its daemon. After so many ms of silence, the peer is somewhere else. */
+// Timeouts are based on WireGuard's timers: https://www.wireguard.com/papers/wireguard.pdf, §6.
+/** A peer's kernel replies within 10 s even without its daemon, so longer silence means it moved. */
 const silentAfterMs = 12_000;
-/** The kernel tries a handshake every 5 s. Each endpoint gets so many ms. */
+/** How long to try each endpoint. The kernel retries handshakes every 5 s. */
 const attemptMs = 6000;
-/** Keys end after so many ms. If no handshake has followed, then the peer's bytes are attempts whose answers get lost. */
+/** Session key lifetime. Once it passes, received bytes are only failed handshake attempts. */
 const keysLastMs = 180_000;
 
 /**
- * Returns where this node may reach another one, the most promising endpoint first. `seen` is from where the leader gets that node's
- * packets: behind a NAT, the node itself does not know that.
+ * Returns a peer's candidate endpoints, best first. `seen` is the source endpoint observed by the leader,
+ * which a peer behind NAT cannot know itself.
  */
 export function endpointsOf(
   { wireguard }: NodeRecord,
@@ -33,16 +33,16 @@ export function endpointsOf(
 
 type Planned = NonNullable<WireguardPeerObject["search"]>;
 
-/** Tries the endpoints of one peer in turn, while the kernel hears nothing of it. All times are in ms of the monotonic clock. */
+/** Cycles through a peer's candidate endpoints until one works. Times are in monotonic ms. */
 export class EndpointSearch {
   #planned: Planned;
   #receivedBytes: number;
-  /** The kernel's time of the last handshake, and when this daemon has first seen it. The host's clock may jump. */
+  /** The kernel's last handshake time, and when we first saw it, as the wall clock can jump. */
   #handshake: { readonly value: number; readonly time: number };
   #heard: { readonly endpoint: WireguardEndpoint | undefined; readonly time: number } | undefined;
   #nextAttempt: number;
 
-  /** `known` is what the kernel has of the peer from before this daemon's start. Until it has stayed silent, it counts as heard. */
+  /** `known` is the kernel's existing peer state. A past handshake counts as active until timeout. */
   constructor([first]: readonly WireguardEndpoint[], known: WireguardPeer | undefined, now: number) {
     const { receivedBytes = 0, lastHandshake = 0 } = known ?? {};
     this.#planned = { endpoint: first, attempt: 0 };
@@ -52,22 +52,22 @@ export class EndpointSearch {
     this.#nextAttempt = now + (lastHandshake === 0 ? attemptMs : silentAfterMs);
   }
 
-  /** The endpoint for the plan. */
+  /** The endpoint to configure. */
   get planned(): Planned {
     return this.#planned;
   }
 
-  /** Whether the kernel exchanges packets with the peer directly. No relay can forge that, and it needs no daemon there. */
+  /** Whether the kernel has direct traffic with the peer. Needs no daemon; relays can't forge it. */
   isHeard(now: number): boolean {
     return this.#heard !== undefined && now - this.#heard.time < silentAfterMs;
   }
 
-  /** Returns from where the peer's packets come. Undefined while none do. */
+  /** Returns the source endpoint of the peer's packets, or undefined if none are arriving. */
   heardFrom(now: number): WireguardEndpoint | undefined {
     return this.isHeard(now) ? this.#heard?.endpoint : undefined;
   }
 
-  /** Takes what the kernel says about the peer now. After a silence, plans the next one of `endpoints`. */
+  /** Updates from the kernel's peer state, and moves to the next endpoint on timeout. */
   follow(endpoints: () => readonly WireguardEndpoint[], peer: WireguardPeer | undefined, now: number): void {
     const { receivedBytes = 0, lastHandshake = 0, endpoint } = peer ?? {};
     if (lastHandshake !== this.#handshake.value) this.#handshake = { value: lastHandshake, time: now };
@@ -82,7 +82,7 @@ export class EndpointSearch {
 
   #tryNext(endpoints: readonly WireguardEndpoint[], now: number): void {
     const { attempt, endpoint: tried } = this.#planned;
-    // The search begins with the best endpoint. After a success, the last one that it has tried says nothing.
+    // After losing a working endpoint, restart the search from the best candidate.
     const last = this.#heard === undefined ? endpoints.findIndex((one) => deepEqual(one, tried)) : -1;
     const next = endpoints[(last + 1) % endpoints.length];
     if (next !== undefined) this.#planned = { endpoint: next, attempt: attempt + 1 };

@@ -1,4 +1,4 @@
-// The rules for relays: who may relay, and when the cluster still needs a relay.
+// Relay policy: which nodes may relay, and when a relay can safely be removed.
 
 import { contains, type Id, parsePrefix } from "../../core/index.ts";
 import { relayBlocks } from "../../drivers/index.ts";
@@ -8,12 +8,12 @@ import { answers, statusOf } from "../manager/node-status.ts";
 import { advertisedAddressOf, type NodeRecord, nodeTable } from "../manager/records.ts";
 import { seenTable } from "./seen-table.ts";
 
-/** A relay can read and forge what it passes on. So only managers and the nodes that a user has marked are relays. */
+/** Relays can read and forge relayed traffic, so only managers and user-designated nodes qualify. */
 export function mayRelay({ wireguard, role, isRelay }: NodeRecord): boolean {
   return wireguard !== undefined && (role === "manager" || isRelay === true);
 }
 
-/** Returns a node with a block for probes if it may relay, and without one otherwise. It gets none if `nodes` have all blocks. */
+/** Assigns a relay a probe address block if one is free, or clears the block of a non-relay. */
 export function withRelayBlock(node: NodeRecord, nodes: readonly NodeRecord[]): NodeRecord {
   const { relayBlock: former, ...plain } = node;
   if (!mayRelay(node)) return plain;
@@ -21,7 +21,7 @@ export function withRelayBlock(node: NodeRecord, nodes: readonly NodeRecord[]): 
   return relayBlock === undefined ? plain : { ...plain, relayBlock };
 }
 
-/** Where a cluster's nodes are, and which of them answer. */
+/** The cluster's nodes, with their observed endpoints and liveness. */
 export interface Topology {
   readonly nodes: readonly NodeRecord[];
   /** Returns a node's record in {@link seenTable}. */
@@ -29,7 +29,7 @@ export interface Topology {
   readonly answers: (node: Id) => boolean;
 }
 
-/** Returns the {@link Topology} in a manager's records. */
+/** Reads the {@link Topology} from a manager's store. */
 export function topologyIn(reader: StoreReader): Topology {
   return {
     nodes: nodeTable.list(reader),
@@ -39,8 +39,9 @@ export function topologyIn(reader: StoreReader): Topology {
 }
 
 /**
- * Says why a node has to go on relaying, or returns undefined. Whatever ends a relay has to ask this first. Nobody could undo the
- * change: a node without a way to the managers hears of no new relay, and managers without a way to each other record none.
+ * Returns why a node must keep relaying, or undefined. Always check this before removing a relay, as a
+ * mistake is irreversible: an isolated node cannot learn of a new relay, and partitioned managers cannot
+ * record one.
  */
 export function whyRelayIsNeeded(relay: NodeRecord, topology: Topology): string | undefined {
   const others = topology.nodes.filter(({ id }) => id !== relay.id);
@@ -51,24 +52,25 @@ export function whyRelayIsNeeded(relay: NodeRecord, topology: Topology): string 
   );
   if (successors.length === 0)
     return `all other relays are silent or behind NATs, so some nodes may reach only ${relay.hostname}`;
-  if (successors.some(({ role }) => role === "manager")) return undefined; // a node that returns gets the news there
+  if (successors.some(({ role }) => role === "manager")) return undefined; // offline nodes can resync from it
   const silent = others.find(({ id }) => !topology.answers(id));
   return (
     silent && `node ${silent.hostname} does not answer, and may know no other relay than ${relay.hostname}`
   );
 }
 
-/** Who can open a way to a node, from outside the node's own LAN. */
+/** Who can initiate a connection to a node from outside its LAN. */
 const reaches = { nobody: 0, privateNetwork: 1, internet: 2 } as const;
 
-/** The addresses that the Internet does not route: RFC 1918, RFC 6598 and RFC 4193. */
+/** Ranges that are not routed on the Internet: RFC 1918, RFC 6598 and RFC 4193. */
 const privateSubnets = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"].map(
   parsePrefix,
 );
 
 /**
- * This is an estimate, because the records know no firewalls, and a node can lie about its address. So users can override it.
- * The leader does not see the NAT before its own LAN, so the address counts too.
+ * Estimates a node's reachability. Users can override the result, since firewalls are unknown and nodes can
+ * lie about their address. Also checks for a private address, because the leader cannot see the NAT in front
+ * of its own LAN.
  */
 function reachOf(node: NodeRecord, { seenAt }: Topology): number {
   const seen = seenAt(node.id);

@@ -8,10 +8,10 @@ import { type NodeRecord, nodeTable } from "../manager/records.ts";
 import { seenTable } from "./seen-table.ts";
 import type { WireguardPeers } from "./wireguard-peers.ts";
 
-/** How often the leader looks, in ms. A node that changes its port all the time cannot cause more news. */
+/** Polling interval. Also caps the update rate for a node whose port keeps changing. */
 const lookEveryMs = 2000;
 
-/** Returns the leader's job that tells all nodes where the others are behind their NATs. So they need no STUN. None without WireGuard. */
+/** With WireGuard, returns the leader job that publishes nodes' NAT endpoints, in place of STUN. */
 export function endpointJobs(
   { store }: { readonly store: Store },
   peers: Pick<WireguardPeers, "statusOf">,
@@ -35,7 +35,7 @@ export function endpointJobs(
   return [{ name: "endpoints of WireGuard", pauseMs: lookEveryMs, run }];
 }
 
-/** Returns what {@link seenTable} should have about a node. `heard` is from where its packets come now. */
+/** Returns a node's desired {@link seenTable} record, given its current source endpoint. */
 export function endpointToRecord(
   { wireguard }: Pick<NodeRecord, "wireguard">,
   heard: WireguardEndpoint | undefined,
@@ -44,6 +44,6 @@ export function endpointToRecord(
   if (heard === undefined || !isRoutable(heard.address)) return recorded;
   const isNamed = heard.port === wireguard?.port && wireguard.addresses.includes(heard.address);
   if (!isNamed) return heard;
-  // A leader on the node's own LAN sees nothing new, and a former leader may have seen the NAT.
+  // A leader on the node's LAN cannot see its NAT, so keep what a previous leader observed.
   return recorded?.address === heard.address ? undefined : recorded;
 }

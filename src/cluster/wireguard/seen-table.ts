@@ -2,7 +2,7 @@ import { z } from "zod";
 import { AddressText, recordOf } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
 
-/** From where the leader has last got each node's packets of WireGuard, by the node's id. */
+/** Each node's WireGuard source endpoint as last observed by the leader, keyed by node ID. */
 export const seenTable = new ClusterTable({
   name: "seen-endpoints",
   schema: recordOf({ address: AddressText, port: z.number() }),

@@ -1,34 +1,34 @@
 import { directWay, type Way } from "../../drivers/index.ts";
 
-/** What a node tells another one on each way that it probes, once a second. */
+/** The message sent to a peer once per second on each probed path. */
 export interface Probe {
-  /** Whether the sender hears the receiver on this way. */
+  /** Whether the sender is receiving the peer's probes on this path. */
   readonly hears: boolean;
-  /** Whether the sender uses this way for its traffic. */
+  /** Whether this is the sender's active path. */
   readonly uses: boolean;
 }
 
-/** A way is lost after so many ms without a probe. */
+/** A path is considered down after this long without a probe. */
 const lostAfterMs = 5000;
-/** Traffic moves only to a way that has worked for so many ms. After a pause of a daemon, any way may be the first to answer. */
+/** How long a path must be up before it is selected. After a stall, any path may reply first. */
 const steadyAfterMs = 2000;
-/** A node follows another one's choice at most once in so many ms. Each change costs it work. */
+/** Minimum interval between peer-initiated path switches, since each one is costly. */
 const followEveryMs = 500;
 
 interface Sign extends Probe {
-  /** When the last probe came, and since when the probes have said the same about `hears`. */
+  /** When the last probe arrived, and when `hears` last changed. */
   readonly time: number;
   readonly since: number;
 }
 
 /**
- * Finds the way between this node and one other node. Both have to use the same way, or no packet passes. So the node with the lower
- * number chooses the way, and its probes tell the peer. All times are in ms of the monotonic clock.
+ * Selects the direct or relayed path to one peer. Traffic only flows if both ends use the same path, so the
+ * node with the lower number decides and announces it in its probes. Times are in monotonic ms.
  */
 export class Ways {
-  /** Whether this node chooses. */
+  /** Whether this node selects the path. */
   readonly #leads: boolean;
-  /** Whether this host's kernel hears the other one directly. */
+  /** Whether the kernel is receiving packets directly from the peer. */
   readonly #isHeard: (now: number) => boolean;
   readonly #signs = new Map<Way, Sign>();
   #chosen: Way;
@@ -40,7 +40,7 @@ export class Ways {
     this.#chosen = chosen;
   }
 
-  /** The way that the traffic takes. It stays while no way answers, because the kernels carry packets without their daemons. */
+  /** The active path. Kept if all probes stop, since kernels keep forwarding without the daemon. */
   get chosen(): Way {
     return this.#chosen;
   }
@@ -50,17 +50,17 @@ export class Ways {
     return this.#signOn(way, now)?.hears === true;
   }
 
-  /** Returns the ways to probe now. `relays` are those that may carry the traffic. */
+  /** Returns the paths to probe now. `relays` are the eligible relays. */
   toProbe(relays: readonly Way[], now: number): readonly Way[] {
     return this.#chosen === directWay && this.isUp(directWay, now) ? [directWay] : [directWay, ...relays];
   }
 
-  /** Returns the probe to send on a way. */
+  /** Returns the probe to send on a path. */
   probeFor(way: Way, now: number): Probe {
     return { hears: this.#signOn(way, now) !== undefined, uses: way === this.#chosen };
   }
 
-  /** Takes a probe of the other node. Returns whether it has ended a silence, and so deserves an answer at once. */
+  /** Handles a peer's probe. Returns true if the path was silent and needs an immediate reply. */
   hear(way: Way, probe: Probe, now: number): boolean {
     const former = this.#signOn(way, now);
     this.#signs.set(way, { ...probe, time: now, since: former?.hears === probe.hears ? former.since : now });
@@ -72,7 +72,7 @@ export class Ways {
     return former === undefined;
   }
 
-  /** Leaves a node that is no relay any more, and lets the leading node choose the best way. */
+  /** Moves off a removed relay and, on the deciding node, selects the best path. */
   choose(relays: readonly Way[], now: number): void {
     if (!relays.includes(this.#chosen)) this.#chosen = directWay;
     if (!this.#leads || this.#holdsDirectWay(now)) return;
@@ -83,8 +83,9 @@ export class Ways {
   }
 
   /**
-   * A relay can forge the probes that it carries, and must not draw traffic away from a direct way. So only the other node's own probes, or
-   * the silence of its kernel, end that way. A daemon that has just started hears nobody for a moment.
+   * Whether to stay on the direct path. A relay could forge probes to attract traffic, so we only leave it
+   * based on direct probes or kernel-level silence. Allows for a restarted daemon that has not received
+   * probes yet.
    */
   #holdsDirectWay(now: number): boolean {
     if (this.#chosen !== directWay) return false;
@@ -99,12 +100,12 @@ export class Ways {
   }
 }
 
-/** Returns a probe as a datagram of one byte. */
+/** Encodes a probe as a one-byte datagram. */
 export function writeProbe({ hears, uses }: Probe): Uint8Array {
   return Uint8Array.of(Number(hears) | (Number(uses) << 1));
 }
 
-/** Reads a datagram. A newer weft may send more bits and bytes. */
+/** Decodes a probe, ignoring any extra bits and bytes from newer versions. */
 export function readProbe([flags = 0]: Uint8Array): Probe {
   return { hears: (flags & 1) !== 0, uses: (flags & 2) !== 0 };
 }

@@ -9,7 +9,6 @@ import { readProbe, writeProbe } from "./ways.ts";
 import type { ProbeSocket, WireguardNetwork } from "./wireguard-network.ts";
 import type { Peer, WireguardPeers } from "./wireguard-peers.ts";
 
-/** The parts of a node that {@link WireguardKeeper} uses. */
 export interface WireguardKeeperInit {
   readonly records: Pick<NodeRecords, "member">;
   readonly wireguard: WireguardPeers;
@@ -20,20 +19,20 @@ export interface WireguardKeeperInit {
   readonly jobs: Jobs;
 }
 
-/** The time between two rounds of probes, in ms. */
+/** Interval between probe rounds. */
 const roundMs = 1000;
 
-/** Keeps this host's WireGuard link, and probes the ways to the other nodes. It does nothing in a cluster without WireGuard. */
+/** Maintains the WireGuard link and probes paths to peers. A no-op in clusters without WireGuard. */
 export class WireguardKeeper {
   readonly #init: WireguardKeeperInit;
   readonly #job: Job;
   readonly #rounds: Job;
   readonly #lock = new KeyedLock();
-  /** What the link was last made from. */
+  /** The last applied link configuration. */
   #planned: Wireguard | undefined;
-  /** This host's sockets for probes, by their addresses. */
+  /** Probe sockets, keyed by local address. */
   readonly #sockets = new Map<IpAddress, ProbeSocket>();
-  /** Whose probes come from each address, and on which way. */
+  /** Maps a probe's source address to its peer and path. */
   #senders = new Map<string, { readonly peer: Peer; readonly way: Way }>();
 
   constructor(init: WireguardKeeperInit) {
@@ -43,24 +42,27 @@ export class WireguardKeeper {
     init.jobs.signal.addEventListener("abort", () => this.#closeSocketsExcept([]));
   }
 
-  /** Why this host lacks its link, or a part of it. */
+  /** The error, if any, from configuring the link. */
   get failure(): unknown {
     return this.#job.failure;
   }
 
-  /** Probes until the jobs end. */
+  /** Starts periodic probing. */
   run(): void {
     if (this.#init.records.member?.wireguard === undefined) return;
     void this.#rounds.repeat({ pauseMs: roundMs, longestPauseMs: roundMs }, () => this.#round());
   }
 
-  /** Makes the link match the records and the chosen ways. Never rejects. */
+  /** Reconciles the link with the records and selected paths. Never rejects. */
   async keep(): Promise<void> {
     if (this.#init.records.member?.wireguard === undefined) return;
     await this.#lock.run("link", () => this.#job.attempt(() => this.#keepLink()));
   }
 
-  /** Removes the link of a host that was removed, or is a clone. With the same key, a clone would take the node's packets. Throws KernelError. */
+  /**
+   * Removes the link on a removed or cloned host. A clone has the same key and would hijack the original's
+   * traffic. Throws KernelError.
+   */
   async giveUp(): Promise<void> {
     if (this.#init.records.member?.wireguard !== undefined) await this.#init.controller.planHost("wireguard");
   }
@@ -69,7 +71,7 @@ export class WireguardKeeper {
     const { wireguard, clock } = this.#init;
     wireguard.choose();
     await this.keep();
-    // The probes come after the change, so that the other node follows at once.
+    // Probe after switching paths, so that the peer follows immediately.
     for (const peer of wireguard.all.values())
       for (const way of peer.ways.toProbe(wireguard.relaysTo(peer.node), clock.monotonic()))
         this.#probe(peer, way);
@@ -87,11 +89,11 @@ export class WireguardKeeper {
       throw error;
     }
     await this.#listen(desired);
-    if (!deepEqual(desired.relays, this.#planned?.relays)) this.#rounds.wake(); // the peers have to hear of new ways
+    if (!deepEqual(desired.relays, this.#planned?.relays)) this.#rounds.wake(); // probe the new paths right away
     this.#planned = desired;
   }
 
-  /** Opens a socket for each way. */
+  /** Opens a probe socket for each path. */
   async #listen(link: Wireguard): Promise<void> {
     const { wireguard, network, jobs } = this.#init;
     const blocks = [...probeBlocks(link)];
@@ -120,14 +122,14 @@ export class WireguardKeeper {
     if (this.#planned === undefined) return;
     const { subnet, number } = this.#planned;
     const block = probeBlocks(this.#planned).get(way);
-    if (block === undefined) return; // the link does not have the way yet
+    if (block === undefined) return; // path not configured on the link yet
     const probe = writeProbe(ways.probeFor(way, this.#init.clock.monotonic()));
     this.#sockets
       .get(tunnelAddress(subnet, block, number))
       ?.send(tunnelAddress(subnet, block, node.number), probe);
   }
 
-  /** WireGuard has checked that the address belongs to the sender, or to the relay of this way. */
+  /** WireGuard has already verified that `from` belongs to the peer or to this path's relay. */
   #hear(from: string, datagram: Uint8Array): void {
     const sender = this.#senders.get(from);
     if (sender === undefined) return;

@@ -10,25 +10,25 @@ import {
   type WireguardPeer,
 } from "../../kernel/netlink/index.ts";
 
-/** A socket that exchanges datagrams with the same port of other nodes. */
+/** A UDP socket that exchanges probes with the same port on other nodes. */
 export interface ProbeSocket {
-  /** The datagram may be lost. */
+  /** Delivery is best effort. */
   send(to: IpAddress, datagram: Uint8Array): void;
   close(): void;
 }
 
-/** What a node needs of its host for WireGuard, besides the reconciler. */
+/** Host operations for WireGuard that don't go through the reconciler. */
 export interface WireguardNetwork {
-  /** Returns what the kernel knows of the peers of weft's link. Returns none if there is no link. Throws KernelError. */
+  /** Reads the link's peers from the kernel. Empty if there is no link. Throws KernelError. */
   wireguardPeers(): readonly WireguardPeer[];
-  /** Opens a socket at an address of this host. `hear` gets each datagram with its sender's address. Throws Node's errors of bind(). */
+  /** Binds a local address and passes each datagram and its source to `hear`. Throws bind errors. */
   openProbeSocket(
     address: IpAddress,
     hear: (from: string, datagram: Uint8Array) => void,
   ): Promise<ProbeSocket>;
 }
 
-/** WireGuard on this machine. */
+/** The production implementation, backed by netlink and UDP sockets. */
 export const wireguardNetwork: WireguardNetwork = {
   wireguardPeers() {
     const socket = NetlinkSocket.open(NETLINK_GENERIC);
@@ -46,7 +46,7 @@ export const wireguardNetwork: WireguardNetwork = {
       socket.close();
       throw error;
     }
-    socket.on("error", () => {}); // a probe that cannot leave is a lost one
+    socket.on("error", () => {}); // treat send errors as packet loss
     socket.on("message", (datagram, from) => {
       if (from.port === probePort) hear(from.address, datagram);
     });

@@ -11,7 +11,6 @@ import { seenTable } from "./seen-table.ts";
 import { Ways } from "./ways.ts";
 import type { WireguardNetwork } from "./wireguard-network.ts";
 
-/** The parts of a node that {@link WireguardPeers} uses. */
 export interface WireguardPeersInit {
   readonly records: NodeRecords;
   readonly facts: HostFacts;
@@ -19,33 +18,33 @@ export interface WireguardPeersInit {
   readonly clock: Clock;
 }
 
-/** What this node has found out about another one. */
+/** Path selection and endpoint discovery state for one peer. */
 export interface Peer {
   readonly node: NodeRecord;
   readonly ways: Ways;
   readonly search: EndpointSearch;
 }
 
-/** How this node reaches another one. */
+/** Connectivity status for one WireGuard peer. */
 export interface PeerStatus {
   readonly node: NodeRecord;
-  /** The node that carries the traffic. Undefined for the direct way. */
+  /** The relay in use, or undefined for the direct path. */
   readonly relay: NodeRecord | undefined;
-  /** Whether the probes of this way pass. They need both daemons. */
+  /** Whether probes succeed on the active path. Requires both daemons to be running. */
   readonly isUp: boolean;
-  /** From where the node's own packets come. Undefined while none do. */
+  /** The source endpoint of the peer's direct packets, or undefined if none are arriving. */
   readonly heardFrom: WireguardEndpoint | undefined;
-  /** Where this node looks for it. */
+  /** The peer's candidate endpoints. */
   readonly endpoints: readonly WireguardEndpoint[];
 }
 
-/** How long a new node waits for its first way, and then for the others, in ms. A handshake that comes too early is repeated after 5 s. */
+/** How long a new node waits for its first path, then the rest. Allows for 5 s handshake retries. */
 const firstWayMs = 14_000;
 const otherWaysMs = 10_000;
-/** How long the list of the host's bridges to its LANs counts, in ms. Reading it takes a request for each bridge. */
+/** How long the list of uplink bridges is cached. Reading it takes one request per bridge. */
 const uplinksLastMs = 10_000;
 
-/** Returns `direct`, or `relay NAME`. With `(silent)` after it, neither the probes nor the kernel show that the way works. */
+/** Formats a path as `direct` or `relay NAME`, adding `(silent)` if it does not appear to work. */
 export function wayText({ relay, isUp, heardFrom }: PeerStatus): string {
   const isSilent = !isUp && (relay !== undefined || heardFrom === undefined);
   return `${relay === undefined ? "direct" : `relay ${relay.hostname}`}${isSilent ? " (silent)" : ""}`;
@@ -58,12 +57,12 @@ function relaysAmong(nodes: readonly NodeRecord[]): readonly Relay[] {
 }
 
 /**
- * The other nodes as peers of this host's WireGuard link, each with its way and its endpoint. None of this is in the store: a daemon that
- * starts takes the ways from the kernel, and so changes nothing.
+ * Tracks the path and endpoint of each WireGuard peer. Nothing is persisted: on startup the daemon recovers
+ * the paths from the kernel, so a restart does not disturb them.
  */
 export class WireguardPeers {
   readonly #init: WireguardPeersInit;
-  /** The peers and the relays, and the records from which they follow. */
+  /** Cached peers and relays, with the node records they were derived from. */
   #state:
     | {
         readonly basis: object;
@@ -79,22 +78,22 @@ export class WireguardPeers {
     this.#init = init;
   }
 
-  /** Returns the other nodes by their ids. Returns none without WireGuard. Throws KernelError. */
+  /** All peers by node ID. Empty without WireGuard. Throws KernelError. */
   get all(): ReadonlyMap<Id, Peer> {
     return this.#current().peers;
   }
 
-  /** The numbers of all relays. */
+  /** The node numbers of all relays. */
   get relays(): readonly Way[] {
     return this.#current().relays.map(({ number }) => number);
   }
 
-  /** Returns the relays that can be between this node and another one. */
+  /** Returns the relays eligible for reaching the given node. */
   relaysTo({ number }: NodeRecord): readonly Way[] {
     return this.relays.filter((relay) => relay !== number && relay !== this.#init.records.own?.number);
   }
 
-  /** Returns the link as it should be now. Undefined without WireGuard, and until the first records have arrived. Throws KernelError. */
+  /** Returns the desired link, or undefined without WireGuard or records. Throws KernelError. */
   desired(): Wireguard | undefined {
     const { records, facts } = this.#init;
     const { own, fabric, member } = records;
@@ -124,7 +123,7 @@ export class WireguardPeers {
     };
   }
 
-  /** Chooses the ways, and further endpoints for the peers that the kernel does not hear. Throws KernelError. */
+  /** Reselects paths, and tries new endpoints for silent peers. Throws KernelError. */
   choose(): void {
     const known = this.#inKernel();
     const now = this.#init.clock.monotonic();
@@ -134,7 +133,7 @@ export class WireguardPeers {
     }
   }
 
-  /** Undefined for this node itself, and without WireGuard. */
+  /** Returns undefined for the local node, or if the cluster does not use WireGuard. */
   statusOf(id: Id): PeerStatus | undefined {
     const peer = this.all.get(id);
     if (peer === undefined) return undefined;
@@ -154,7 +153,7 @@ export class WireguardPeers {
     return [...this.all.keys()].flatMap((id) => this.statusOf(id) ?? []);
   }
 
-  /** Waits until this new node reaches a relay, and then a little longer for all other nodes. Returns at once without WireGuard. */
+  /** Waits for a new node to reach a relay, then briefly for all peers. No-op without WireGuard. */
   async untilConnected(): Promise<void> {
     const reached = () =>
       this.statuses()

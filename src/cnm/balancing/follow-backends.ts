@@ -17,12 +17,13 @@ import {
   targetsOf,
 } from "./service-plans.ts";
 
-/** For how many pairs of a task and a sandbox the rules change in one slice. A pair has up to 40 slots, and mostly one. */
+/** Task/sandbox pairs to update per batch. A pair usually has one slot, and at most 40. */
 const pairsPerSlice = 100;
 
 /**
- * Gives a backend's own sandbox its rules. Call it in the same tick in which the endpoint's record changes, so that it comes before
- * every rule that leads to the backend. A task resets a connection of the mesh that is older than its rules for answers. Never rejects.
+ * Installs the rules in a backend's own sandbox. Call it in the same tick as the endpoint record change, so
+ * that it precedes any rule that routes to the backend: a task resets routing mesh connections that predate
+ * its reply rules. Never rejects.
  */
 export async function prepareBackend(context: CnmContext, endpoint: EndpointRecord): Promise<void> {
   const service = endpoint.join?.backend?.service;
@@ -31,8 +32,8 @@ export async function prepareBackend(context: CnmContext, endpoint: EndpointReco
 }
 
 /**
- * Makes the services of `changed` endpoints match the records. `changed` has each endpoint as it was before the change, as it is
- * now, or both. Never rejects: failures are reported as events.
+ * Reconciles the services backed by the `changed` endpoints. `changed` has each endpoint's old state, new
+ * state, or both. Never rejects; failures are emitted as events.
  */
 export async function followBackends(
   context: CnmContext,
@@ -57,8 +58,8 @@ export async function followBackends(
 }
 
 /**
- * Forgets the flows to dead tasks in the background, because the kernel searches the flows of each sandbox for some ms. Successors
- * with the same addresses get their connections afterwards, by one change for all of them.
+ * Flushes conntrack entries for dead tasks in the background, as it takes a few ms per sandbox. New tasks
+ * that reuse those addresses are enabled afterward, in one batch.
  */
 function forgetFlows(context: CnmContext, service: VirtualService, dead: ReadonlySet<IpAddress>): void {
   const { background, reconciler, staleFlows } = context;
@@ -83,8 +84,8 @@ function forgetFlows(context: CnmContext, service: VirtualService, dead: Readonl
 }
 
 /**
- * Forgets the flows from a service's ports into a network that the mesh has left. The tasks there have ended, but gossip may say so
- * only when the service is no longer on the network.
+ * Flushes conntrack entries from a service's published ports to a network the routing mesh has left. The
+ * tasks there have stopped, but gossip may not report that until the service is off the network.
  */
 export function forgetMeshFlows(context: CnmContext, service: VirtualService): void {
   const backends = backendsOn(context, service.network).get(service.id) ?? [];
@@ -97,8 +98,8 @@ export function forgetMeshFlows(context: CnmContext, service: VirtualService): v
 }
 
 /**
- * Leads services to their present backends, of which `changes` have come or gone. Hundreds of tasks may start in a row, so the changes
- * that come while the sandboxes follow one share the next round.
+ * Routes services to their current backends, `changes` of which were added or removed. Hundreds of tasks can
+ * start in a row, so changes that arrive during a sandbox update are coalesced into the next.
  */
 async function applyBackends(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
   await apply(context, hostPlans(context, group));
@@ -114,8 +115,8 @@ async function applyBackends(context: CnmContext, group: ServiceGroup, changes: 
 }
 
 /**
- * Each sandbox has rules for each task, and any node can change its tasks. So the sandboxes change in slices, and each slice is planned
- * from the records as they are then.
+ * Every sandbox has rules for every task, and any node can cause task churn, so sandboxes are updated in
+ * batches, each planned from the latest records.
  */
 async function applyInSandboxes(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
   const backends = backendsOn(context, group.network);
@@ -126,21 +127,21 @@ async function applyInSandboxes(context: CnmContext, group: ServiceGroup, change
   }
 }
 
-/** Makes the host and its sandboxes match the records of services. Never rejects. */
+/** Reconciles the host and its sandboxes with the service records. Never rejects. */
 export async function applyServices(context: CnmContext, services: readonly VirtualService[]): Promise<void> {
   if (services.length > 0) await apply(context, servicePlans(context, services));
 }
 
 /**
- * Creates and removes objects. It uses takeDown() for both, because that does not undo the whole change after a failure: a sandbox
- * that has deleted weft's rules must not keep the change from the other sandboxes. Failures are reported as events.
+ * Applies additions as well as removals with takeDown(), which does not roll back on failure: one sandbox
+ * that deleted weft's rules must not block the rest. Failures are emitted as events.
  */
 async function apply(context: CnmContext, changes: readonly Change[]): Promise<void> {
   const { removed } = await takeDown(context, new Map(changes));
   removed.catch((error: unknown) => context.events.emit({ event: "follow-failed", what: "services", error }));
 }
 
-/** Returns the effects that forget the flows to a dead task. A client's next packet then reaches a living task, which resets TCP. */
+/** Returns effects that flush flows to a dead task, so clients hit a live one, which resets TCP. */
 function flowsTo(context: CnmContext, service: VirtualService, task: IpAddress): Effect[] {
   const { network, vips } = service;
   const flows = { effect: "delete-flows", family: familyOf(task), replySource: task } as const;

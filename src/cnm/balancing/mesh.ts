@@ -29,9 +29,10 @@ import { isTaken, planTakenPort } from "../published-ports/taken-ports.ts";
 import type { HostServiceRecord } from "../records/records.ts";
 
 /**
- * Returns the sockets that reserve a port of the mesh. NAT cannot lead a client with IPv6 to a task without IPv6, so the proxy
- * connects such a client to the same port at 127.0.0.1. Clients with IPv4 reach the proxy only while the rules are missing. Port 0
- * refuses them, because the proxy would otherwise connect to itself. A port at one address has its own IPv4 address for that.
+ * Returns the sockets that reserve a routing mesh port. NAT cannot connect an IPv6 client to an IPv4-only
+ * task, so the proxy forwards it to the same port on 127.0.0.1 (or on a dedicated IPv4 address, for a port
+ * bound to one address). IPv4 clients only reach the proxy if the NAT rules are missing; target port 0
+ * rejects them so that the proxy doesn't connect to itself.
  */
 function forwardsOf({ protocol, hostAddress, hostPort }: OpenMeshPort): readonly PublishedPort[] {
   const target = hostAddress === undefined ? parseAddress("127.0.0.1") : addressForProxy(hostAddress);
@@ -47,14 +48,14 @@ function forwardsOf({ protocol, hostAddress, hostPort }: OpenMeshPort): readonly
 
 const allAddresses: readonly IpAddress[] = [parseAddress("0.0.0.0"), parseAddress("::")];
 
-/** Returns the ports that a service should have on this host: a bound port once for each address that it chooses here. */
+/** Returns a service's desired host ports, expanding bound ports to each matching local address. */
 export function portsOnHost(
   { facts }: CnmContext,
   service: Omit<HostServiceRecord, "open">,
 ): readonly OpenMeshPort[] {
   if (service.isDraining) return [];
   const { boundPorts = [] } = service;
-  // A range has many ports with one selector, and the kernel is asked once for it.
+  // A port range shares one selector, so query the kernel only once per selector.
   const selectors = [...new Set(boundPorts.map(({ on }) => on))];
   const addresses = new Map(selectors.map((on) => [on, selectedAddresses(facts, on)]));
   const bound = boundPorts.flatMap(({ on, ...port }) =>
@@ -64,22 +65,22 @@ export function portsOnHost(
   return [...service.ports, ...new Map(bound.map((port) => [holderOf(port), port])).values()];
 }
 
-/** Returns the holder of a port's sockets. It is not the service, so the sockets stay open when the port moves to another network. */
+/** Keys socket ownership by port, not service, so sockets stay open if the port changes networks. */
 function holderOf({ protocol, hostAddress, hostPort }: OpenMeshPort): Id {
   return `mesh ${selectorPrefix(hostAddress)}${hostPort}/${protocol}` as Id; // holders are only compared
 }
 
-/** Whether this host itself is on a network, so that the routing mesh can lead into it. */
+/** Whether the host is attached to a network, so that the routing mesh can forward into it. */
 export function isEntry({ tables }: CnmContext, network: Id): boolean {
   return tables.networks.get(network)?.meshAddresses !== undefined;
 }
 
-/** Whether some service has ports of the routing mesh on a network. */
+/** Whether any service publishes routing mesh ports on the network. */
 export function isMeshed({ tables }: CnmContext, network: Id): boolean {
   return [...tables.services.all()].some((service) => service.network === network && hasMeshPorts(service));
 }
 
-/** Whether two ports of the mesh are the same port of the host. */
+/** Whether two mesh ports have the same protocol, host port and host address. */
 export function isSameHostPort(one: OpenMeshPort, other: OpenMeshPort): boolean {
   return (
     one.protocol === other.protocol &&
@@ -88,25 +89,25 @@ export function isSameHostPort(one: OpenMeshPort, other: OpenMeshPort): boolean 
   );
 }
 
-/** Changes a service's record. A crash may lose the change, which the cluster then tells again. */
+/** Updates a service record lazily. If a crash loses the write, the cluster supplies it again. */
 export function putService({ tables, store }: CnmContext, service: HostServiceRecord): void {
   tables.services.set(service);
   store.transactLater((transaction) => tables.services.save(transaction, service.id));
 }
 
-/** The result of {@link reserveMeshPorts}. */
 export interface MeshReservation {
   /** Whether the service needs a new plan. */
   readonly isChanged: boolean;
-  /** One for each port that another program or a sandbox has. */
+  /** One error per port in use by another process or sandbox. */
   readonly errors: readonly WeftError[];
 }
 
 /**
- * Reserves a service's ports on this host, unless they are reserved already. A port that somebody else had first stays with its
- * holder. A port that was open before counts as lost instead, and keeps its rules.
+ * Reserves a service's host ports. Idempotent. A port already in use stays with its owner. If the service had
+ * it open before, it is marked as lost but keeps its rules.
  *
- * At a start, `onlyOpen` leaves the other ports for later. weft's own sockets are not open yet, such as WireGuard's, and may have had them.
+ * At startup, `onlyOpen` defers ports that were not open before, since they may belong to weft's own sockets
+ * (such as WireGuard's) that are not bound yet.
  */
 export function reserveMeshPorts(
   context: CnmContext,
@@ -146,7 +147,10 @@ export function reserveMeshPorts(
   return { isChanged: hasOpened || newlyLost.length > 0 || hasOtherSockets, errors };
 }
 
-/** The managers cannot know that the interfaces of two services have the same address on a host. The first service keeps the port. */
+/**
+ * Detects two services binding the same host address and port, which managers cannot foresee. The first
+ * service wins.
+ */
 function rivalFor(
   { tables }: CnmContext,
   { name }: VirtualService,
@@ -162,7 +166,7 @@ function rivalFor(
   return new WeftError("PORT_IN_USE", `service ${rival.name} has the port ${where}: choose another port`);
 }
 
-/** Returns those sockets of the ports that the mesh has reserved. */
+/** Returns the sockets the mesh has actually reserved for `ports`. */
 function reservedForwards(
   { hostPorts }: CnmContext,
   ports: readonly OpenMeshPort[],
@@ -172,7 +176,7 @@ function reservedForwards(
   );
 }
 
-/** Returns the sockets of a port that somebody else has. A port that was not open gets all its sockets or none. */
+/** Reserves a port's sockets and returns those that are taken. All-or-nothing unless `wasOpen`. */
 function reserve(
   { hostPorts, lostPorts }: CnmContext,
   id: Id,
@@ -197,13 +201,13 @@ function takenError({ binding, reason }: TakenPort): WeftError {
   );
 }
 
-/** Where the ports of a service lead, and for the clients of which families NAT does it. */
+/** The backends for a service's ports, and the client address families handled by NAT. */
 export interface MeshTargets {
   readonly families: readonly Family[];
   readonly targets: readonly Target[];
 }
 
-/** Returns the objects that lead a service's open ports from this host to the targets. */
+/** Plans the objects that forward a service's open host ports to its targets. */
 export function meshPlan(
   context: CnmContext,
   { id, network, balance, open }: HostServiceRecord,
@@ -214,7 +218,7 @@ export function meshPlan(
   const taken = forwards.filter((forward) => context.lostPorts.get(id)?.has(formatHostPort(forward)));
   const rules = open.flatMap((port): Wanted[] => {
     const entries = entriesOf(port, families);
-    // A UDP client that keeps sending would never notice that the port has opened or closed.
+    // Flush conntrack, or an active UDP client would never notice the port opening or closing.
     const effects = (port.protocol === "udp" ? entries : []).map(
       ({ family, hostAddress }): Effect => ({
         effect: "delete-flows",
@@ -231,7 +235,7 @@ export function meshPlan(
       forwards: reservedForwards(context, [port]),
       keepsConnections: true,
     });
-    // All addresses share the element of the reserved port, so only the sockets come and go with one address.
+    // All addresses share one reserved-port element, so tie a bound port's flush to its sockets.
     const isBound = port.hostAddress !== undefined;
     return [
       { object: sockets, ...(isBound && flows) },
@@ -246,7 +250,7 @@ export function meshPlan(
   return [...rules, ...taken.flatMap(planTakenPort)];
 }
 
-/** Returns where NAT takes a port's clients: at all addresses of each family, or at the addresses of the port's sockets. */
+/** Returns the destinations that NAT matches: any address per family, or the bound addresses. */
 function entriesOf(
   port: OpenMeshPort,
   families: readonly Family[],

@@ -14,7 +14,7 @@ import { published } from "../names/resolver.ts";
 import type { EndpointRecord, HostServiceRecord } from "../records/records.ts";
 import { isEntry, type MeshTargets, meshPlan } from "./mesh.ts";
 
-/** An endpoint on this host or on another host, as far as it matters to services. */
+/** The fields of a local or remote endpoint that matter for load balancing. */
 export interface ServingEndpoint {
   readonly backend?: Backend | undefined;
   readonly addresses: readonly IpAddress[];
@@ -22,10 +22,10 @@ export interface ServingEndpoint {
   readonly away?: true | undefined;
 }
 
-/** What an owner wants from now on. */
+/** An owner and its new desired objects. */
 export type Change = readonly [OwnerId, readonly Wanted[]];
 
-/** Returns what services need on the host and in each sandbox of their networks. A service without a record needs nothing. */
+/** Plans services on the host and in each attached sandbox. Removed services get an empty plan. */
 export function servicePlans(context: CnmContext, services: readonly VirtualService[]): Change[] {
   return byNetwork(services).flatMap((group) => [
     ...hostPlans(context, group),
@@ -33,7 +33,7 @@ export function servicePlans(context: CnmContext, services: readonly VirtualServ
   ]);
 }
 
-/** Some services of one network. */
+/** A set of services on the same network. */
 export interface ServiceGroup {
   readonly network: Id;
   readonly ids: readonly Id[];
@@ -48,8 +48,8 @@ export function byNetwork(services: readonly VirtualService[]): readonly Service
 }
 
 /**
- * Returns the services' names, their VIPs for the host's programs, and their ports in the routing mesh. A service that has its ports on several networks wants the same
- * rules for each of them, so they all change together.
+ * Plans the services' DNS names, host-accessible VIPs and routing mesh ports. A service published on several
+ * networks shares its rules among them, so they are all replanned together.
  */
 export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] {
   const { services } = context.tables;
@@ -71,7 +71,7 @@ export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] 
   });
 }
 
-/** Returns what the services of a network need on the host. */
+/** Returns the host plans for all services on a network. */
 export function hostPlansOn(context: CnmContext, network: Id): Change[] {
   const services = [...context.tables.services.all()].filter((service) => service.network === network);
   return byNetwork(services).flatMap((group) => hostPlans(context, group));
@@ -90,21 +90,21 @@ function exposedVips(
     .map((object) => ({ object }));
 }
 
-/** Returns where the ports of a service lead. `parts` has the service on each network with these ports. */
+/** Returns the targets for a service's ports. `parts` are its records on each published network. */
 function meshTargets(
   parts: readonly VirtualService[],
   backendsOf: (part: VirtualService) => readonly ServingEndpoint[],
 ): MeshTargets {
   const answering = (part: VirtualService) => backendsOf(part).filter(({ backend }) => !backend?.secondary);
   const serving = parts.filter((part) => answering(part).length > 0);
-  // If some tasks lack IPv6, clients with IPv6 reach all tasks through the proxy.
+  // If any task has no IPv6, all IPv6 clients go through the proxy.
   const families = ([4, 6] as const).filter((family) =>
     (serving.length > 0 ? serving : parts).every(({ vips }) => vips.some((vip) => familyOf(vip) === family)),
   );
   return { families, targets: targetsOf(serving.flatMap(answering)) };
 }
 
-/** Returns what the services need in the sandboxes of some endpoints of their network. */
+/** Plans the services' rules in the sandboxes of the given client endpoints. */
 export function sandboxPlans(
   context: CnmContext,
   { network, ids }: ServiceGroup,
@@ -123,13 +123,13 @@ export function sandboxPlans(
   });
 }
 
-/** Returns what the services of a network need in the sandbox of an endpoint that has joined or left. */
+/** Replans a network's services in the sandbox of an endpoint that has joined or left. */
 export function clientPlans(context: CnmContext, client: EndpointRecord): Change[] {
   const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
   return byNetwork(services).flatMap((group) => sandboxPlans(context, group, [client]));
 }
 
-/** Returns this host's endpoints of a network, also the endpoints that are being removed. */
+/** Returns a network's local endpoints, including those being removed. */
 export function endpointsOn({ tables }: CnmContext, network: Id): readonly EndpointRecord[] {
   return [...tables.endpoints.all()].filter((endpoint) => endpoint.network === network);
 }
@@ -139,12 +139,12 @@ export function connectedSandbox({ join }: EndpointRecord): Id | undefined {
   return join?.answer === undefined || join.leaving === true ? undefined : join.sandbox;
 }
 
-/** Returns an endpoint of this host in the form in which other hosts hear of it. */
+/** Converts a local endpoint to the same shape as a remote one. */
 export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint {
   return { backend: join?.backend, addresses: addresses.map(({ address }) => addressPart(address)) };
 }
 
-/** Returns the tasks' endpoints on all hosts, by service. A task that waits for {@link StaleFlows} has the weight 0. */
+/** Returns local and remote backends by service. Those awaiting {@link StaleFlows} get weight 0. */
 export function backendsOn(context: CnmContext, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
   const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
   const backends = new Map<Id, ServingEndpoint[]>();
@@ -163,15 +163,15 @@ function isReady({ backend, silent }: ServingEndpoint): boolean {
   return backend?.weight !== 0 && silent !== true;
 }
 
-/** The tasks of a clustered program have to find each other before any of them is ready. */
+/** Includes starting tasks: members of a clustered app must find each other to become ready. */
 function isPeer(endpoint: ServingEndpoint): boolean {
   return isReady(endpoint) || (endpoint.backend?.isStarting === true && endpoint.silent !== true);
 }
 
 /**
- * Returns the addresses that get new connections. A host without its daemon has no way back to new clients, so its tasks come after
- * the other ready ones. If no task is ready, the other tasks are better than a refusal: a draining task
- * still answers, and of a silent host perhaps only the daemon is down.
+ * Selects the targets for new connections. Ready tasks on a host whose daemon is down are second choice,
+ * since it has no return path to new clients. If no task is ready, fail open: a draining task still responds,
+ * and a silent host may only have lost its daemon.
  */
 export function targetsOf(all: readonly ServingEndpoint[]): readonly Target[] {
   const backends = all.filter(({ backend }) => backend?.isStarting !== true);
@@ -184,7 +184,7 @@ export function targetsOf(all: readonly ServingEndpoint[]): readonly Target[] {
   );
 }
 
-/** The names exist also without addresses. Otherwise a container or an upstream server could answer for the service. */
+/** Registers names even with no addresses, so no container or upstream DNS can answer instead. */
 function namesPlan(
   { id, network, name, aliases, stack, vips }: VirtualService,
   backends: readonly ServingEndpoint[],
@@ -216,10 +216,10 @@ function clientPlan(
     hasMeshPorts(service) &&
     join?.backend?.service === id &&
     !join.backend.secondary &&
-    !join.backend.isStarting && // it does not say yet whether it is secondary
+    !join.backend.isStarting && // `secondary` is not known yet
     join.ifname !== "";
-  // Newer kernels refuse the rules for answers in a user namespace. So a service with NET_ADMIN gets no such port, but its
-  // old tasks may still run after an update.
+  // Newer kernels reject the reply rules in a user namespace. A service with NET_ADMIN therefore cannot
+  // publish mesh ports, but its old tasks may still be running after an update.
   const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
   const vipObjects = vips.flatMap((vip) => planVip(netns, vip, balance, targets));
   const objects: readonly KernelObject[] = [

@@ -9,13 +9,13 @@ import { updateNetworkFacts } from "../recovery/changed-facts.ts";
 import { applyServices, forgetMeshFlows } from "./follow-backends.ts";
 import { isMeshed, isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
 
-/** Why a service's port of the routing mesh is closed on this host, or is open only by its rules. */
+/** Why a service's routing mesh port is closed on this host, or has NAT rules but no socket. */
 export interface MeshProblem {
   readonly service: VirtualService;
   readonly error: unknown;
 }
 
-/** The lock for changes of the services, and of the networks that the host itself is on. It comes before a network's lock. */
+/** Guards changes to services and host network attachments. Acquire it before any network lock. */
 export const servicesLock = "services";
 
 /** See Controller.setServices(). */
@@ -33,7 +33,7 @@ export function setServices(
     const wanted = [...active, ...draining];
     const published = wanted.filter(hasMeshPorts);
     const left = leftByMesh(context, published);
-    // This step comes first, because it frees ports that may have moved to another service.
+    // Do this first, to free ports that may have moved to another service.
     await applyServices(context, record(context, wanted));
     for (const service of left) forgetMeshFlows(context, service);
 
@@ -52,7 +52,7 @@ export function setServices(
   });
 }
 
-/** Takes back the ports of services that other programs have given up. Returns those that they still have. */
+/** Reclaims service ports that other processes have released. Returns the remaining conflicts. */
 export function takeLostMeshPorts(context: CnmContext): Promise<readonly MeshProblem[]> {
   const { tables, lostPorts, locks } = context;
   return locks.run(servicesLock, () =>
@@ -75,7 +75,7 @@ async function openPorts(
   return results.flatMap(({ service, errors }) => errors.map((error) => ({ service, error })));
 }
 
-/** Returns the services on those networks into which their ports will no longer lead, while they still lead into others. */
+/** Returns records of services that stop publishing on one network but still do on another. */
 function leftByMesh({ tables }: CnmContext, published: readonly VirtualService[]): readonly VirtualService[] {
   const ids = new Set(published.map(({ id }) => id));
   const names = new Set(published.map(({ name }) => name));
@@ -84,13 +84,13 @@ function leftByMesh({ tables }: CnmContext, published: readonly VirtualService[]
   );
 }
 
-/** Replaces the records of services. Returns the services that are new, changed or gone, and those that have lost a network. */
+/** Replaces the service records. Returns those added, changed, removed, or that lost a network. */
 function record(context: CnmContext, wanted: readonly VirtualService[]): readonly VirtualService[] {
   const { services } = context.tables;
   const ids = new Set(wanted.map(({ id }) => id));
   const gone = [...services.all()].filter(({ id }) => !ids.has(id));
-  // A port also stays open if it moves to another service, so that no program gets it in between. A port at one address does not
-  // move, because two services may want it.
+  // Keep a port open when it moves between services, so no other process can grab it. Address-bound ports are
+  // not handed over, since two services may both want them.
   const open = [...services.all()].flatMap(({ name, open }) => open.map((port) => ({ name, port })));
   const wasOpen = ({ name }: VirtualService, port: OpenMeshPort) =>
     open.some(
@@ -113,8 +113,8 @@ function record(context: CnmContext, wanted: readonly VirtualService[]): readonl
 }
 
 /**
- * Connects the host itself to a network, so that it reaches the network's tasks without a sandbox of its own there. The caller holds
- * {@link servicesLock}. Throws the errors of the driver, the store and the kernel; then the host is as before.
+ * Attaches the host to a network so that it can reach tasks even with no local sandbox there. The caller must
+ * hold {@link servicesLock}. Rolls back and rethrows on driver, store or kernel errors.
  */
 export async function enterMesh(context: CnmContext, id: Id): Promise<void> {
   if (networkOf(context, id).meshAddresses !== undefined) return;
@@ -131,12 +131,12 @@ export async function enterMesh(context: CnmContext, id: Id): Promise<void> {
       throw error;
     }
   });
-  // A port that is open for another network gets the tasks of this one too.
+  // Add this network's tasks to ports that are already open for another network.
   const isOpenHere = ({ network, open }: HostServiceRecord) => network === id && open.length > 0;
   await applyServices(context, [...context.tables.services.all()].filter(isOpenHere));
 }
 
-/** Undoes an entry that has failed. It does not wait for the store, because a full disk may be the reason. */
+/** Rolls back a failed {@link enterMesh}. Doesn't await the store, since the disk may be full. */
 function undoEntry(context: CnmContext, former: NetworkRecord): Promise<void> {
   const { networks } = context.tables;
   const { id } = former;
@@ -151,7 +151,7 @@ function undoEntry(context: CnmContext, former: NetworkRecord): Promise<void> {
   return withdrawHost(context, former);
 }
 
-/** Undoes {@link enterMesh}, unless the network is exposed or has ports of a service. The caller holds {@link servicesLock}. */
+/** Detaches the host unless the network is exposed or has ports. Requires {@link servicesLock}. */
 export function leaveUnneededMesh(context: CnmContext, id: Id): Promise<void> {
   return context.locks.run(networkOwner(id), async () => {
     const network = context.tables.networks.get(id);
@@ -169,7 +169,7 @@ async function withdrawHost(context: CnmContext, network: NetworkRecord): Promis
   driverOf(context, network.driver).cluster?.leaveMesh(driverNetwork(network));
 }
 
-/** Changes a network's record in the store and then in memory. The caller holds the network's lock. */
+/** Updates a network record in the store, then in memory. The caller must hold the network lock. */
 export async function putNetwork(
   { store, tables }: CnmContext,
   network: NetworkRecord,

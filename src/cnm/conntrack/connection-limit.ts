@@ -1,14 +1,14 @@
 // Keeps one container from filling the host's conntrack table. Counting in the kernel (`ct count`) walks a
-// container's connections as it opens new ones, so we poll the table's size instead. When it is nearly full, we
-// sample it and block new connections from whoever holds a large share. The kernel dumps entries in the order
-// of a keyed hash, so the start of a dump is a random sample.
+// container's connections as it opens new ones, so we poll the table's size instead. When it is nearly full,
+// we sample it and block new connections from whoever holds a large share. The kernel dumps entries in the
+// order of a keyed hash, so the start of a dump is a random sample.
 
 import { deepEqual } from "../../core/index.ts";
 import { connectionLimitObjects } from "../../drivers/index.ts";
 import type { CnmContext } from "../context.ts";
 import { findOffenders, listSources, owns } from "./sources.ts";
 
-/** The fractions of the table's capacity at which offenders are blocked, and at which they lose entries. */
+/** Table usage at which offenders are blocked, and at which their entries are evicted. */
 const blockAt = 0.8;
 const evictAt = 0.95;
 /** An offender holds more than this fraction of the entries. */

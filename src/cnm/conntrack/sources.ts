@@ -3,7 +3,7 @@ import type { Source } from "../../drivers/index.ts";
 import type { CnmContext } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 
-/** Lists containers, then networks. A container can spoof any address of its subnet, but no other. */
+/** Lists containers, then networks, since a container can spoof addresses only within its subnet. */
 export function listSources({ tables, drivers, facts }: CnmContext): readonly Source[] {
   const containers = [...tables.sandboxes.all()].map(({ id, containerId }) => {
     const leases = tables.endpointsIn(id).flatMap(({ addresses }) => addresses);

@@ -14,31 +14,28 @@ import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/re
 import { releaseAddresses } from "./remove-endpoint.ts";
 import { takeAddress } from "./take-address.ts";
 
-/**
- * How long to wait for answers to one set of probes, in ms. RFC 5227 waits for seconds, which is too long for a
- * container.
- */
+/** Reply timeout per probe round. RFC 5227 waits for seconds, too slow for container startup. */
 const windowMs = 200;
-/** The time limit for all sets of an endpoint together, in ms. */
+/** Total time budget for all of an endpoint's probe rounds. */
 const budgetMs = 300;
 /**
- * The minimum wait for each later set, in ms. A busy thread may read answers late; without a minimum it would give up
- * after the first address.
+ * Minimum wait per round. A busy thread may read replies late, and without a minimum it would give up after
+ * the first address.
  */
 const minWindowMs = 33;
 /**
- * The maximum number of addresses that weft tries for one endpoint. A host that has an address usually answers within a
- * millisecond, so a set of used addresses costs little time.
+ * Maximum number of addresses to try per endpoint. An address's owner usually replies within a millisecond,
+ * so probing used addresses is cheap.
  */
 const maxTried = 64;
-/** Each set has this many times as many addresses as the previous one. */
+/** Factor by which the number of addresses grows in each probe round. */
 const growth = 4;
-/** The number of sets. They have 1, 4, 16 and 43 addresses. */
+/** The rounds probe 1, 4, 16 and 43 addresses. */
 const setCount = 4;
 
 /**
- * Checks the option {@link conflictProbeOption}. Throws UNKNOWN_OPTION if the driver's networks are never connected to
- * a physical network, and INVALID_OPTION for an invalid value. An imperative driver may define the option itself.
+ * Validates {@link conflictProbeOption}. Throws UNKNOWN_OPTION if the driver never attaches to a physical
+ * network, or INVALID_OPTION for a bad value. An imperative driver may define the option itself.
  */
 export function checkProbeOption(driver: Driver, options: NetworkRecord["options"]): void {
   if (options[conflictProbeOption] === undefined) return;
@@ -51,10 +48,7 @@ export function checkProbeOption(driver: Driver, options: NetworkRecord["options
   }
 }
 
-/**
- * Returns the host link on which weft probes for a network's addresses before it uses them, or undefined if it does not
- * probe.
- */
+/** Returns the host link to probe for address conflicts, or undefined if the network isn't probed. */
 export function probedLink(context: CnmContext, network: NetworkRecord): string | undefined {
   const driver = driverOf(context, network.driver);
   if (driver.underlay === undefined || !probesForConflicts(network.options)) return undefined;
@@ -63,8 +57,8 @@ export function probedLink(context: CnmContext, network: NetworkRecord): string 
 }
 
 /**
- * Throws ADDRESS_CONFLICT if another machine, such as the router, already has an address that the new network would
- * give to this host. Throws ABORTED.
+ * Throws ADDRESS_CONFLICT if another machine, such as the router, already uses an address that the new
+ * network would assign to this host. May also throw ABORTED.
  */
 export async function refuseHeldHostAddresses(
   { facts }: CnmContext,
@@ -90,14 +84,14 @@ export async function refuseHeldHostAddresses(
 export interface EndpointGuard {
   /** Throws ADDRESS_CONFLICT if another machine has claimed one of the addresses since the probe. */
   readonly check: () => void;
-  /** Ends the defence. To be called when the endpoint's interface is up, or when the endpoint is given up. */
+  /** Stops defending the addresses. Call once the interface is up or the endpoint is discarded. */
   readonly end: () => void;
 }
 
 /**
- * Defends the addresses of an endpoint after a successful probe. It detects later claims, and answers the probes of
- * other machines. The kernel defends an address only once the interface is up, which can take a while when many
- * endpoints join at once. Throws KernelError.
+ * Defends an endpoint's addresses after a successful probe by detecting later claims and replying to other
+ * machines' probes. The kernel only does this once the interface is up, which can take a while when many
+ * endpoints join concurrently. Throws KernelError.
  */
 export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: EndpointRecord): EndpointGuard {
   const { macAddress } = endpoint;
@@ -112,16 +106,13 @@ export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: End
   return { check, end: () => guard.end() };
 }
 
-/** An endpoint that will join a sandbox, and the link on which to probe for its addresses. */
+/** An endpoint about to join a sandbox, and the link to probe for address conflicts. */
 export interface AddressSearch {
   readonly network: NetworkRecord;
   /** See {@link probedLink}. */
   readonly link: string;
   readonly endpoint: EndpointRecord;
-  /**
-   * The families for which weft can choose another address: those of a new endpoint for which the user named none. An
-   * existing endpoint keeps its addresses.
-   */
+  /** Families whose address was auto-assigned and may be replaced. Empty for an existing endpoint. */
   readonly chosen: readonly Family[];
   /** See {@link EndpointOptions.avoidedAddresses}. */
   readonly avoidedAddresses?: readonly IpAddress[] | undefined;
@@ -129,9 +120,10 @@ export interface AddressSearch {
 }
 
 /**
- * Returns the endpoint with addresses that no other machine on the link has. For the families in `chosen` it replaces
- * used addresses by the next free ones. It releases all addresses that it does not return, and if it rejects, all
- * except the endpoint's original ones. No lock is held meanwhile. Throws ADDRESS_CONFLICT, ABORTED.
+ * Returns the endpoint with addresses that no other machine on the link uses. Conflicting addresses in the
+ * `chosen` families are replaced with the next free ones. Every address that is not returned is released; on
+ * failure, only the endpoint's original addresses stay allocated. Runs without locks. Throws ADDRESS_CONFLICT
+ * or ABORTED.
  */
 export async function withUnusedAddresses(context: CnmContext, init: AddressSearch): Promise<EndpointRecord> {
   const { network, endpoint } = init;
@@ -153,9 +145,9 @@ export async function withUnusedAddresses(context: CnmContext, init: AddressSear
   }
 }
 
-/** Searches for unused addresses of one endpoint, set by set. */
+/** Finds conflict-free addresses for one endpoint by probing in rounds. */
 class Search {
-  /** Addresses that other machines have. */
+  /** Addresses found in use by other machines. */
   readonly held: HeldAddress[] = [];
   readonly #context: CnmContext;
   readonly #network: NetworkRecord;
@@ -165,7 +157,7 @@ class Search {
   readonly #signal: AbortSignal | undefined;
   /** Addresses that cannot be replaced, because the user or the driver chose them. */
   readonly #fixed: readonly IpAddress[];
-  /** Addresses that weft chose and that no other machine has claimed, by family, in the order of their allocation. */
+  /** Auto-assigned addresses with no conflict so far, per family, in allocation order. */
   readonly #candidates: Map<Family, readonly AddressRecord[]>;
   /** All allocated addresses, including the endpoint's original ones. */
   readonly #reserved: AddressRecord[];
@@ -215,8 +207,8 @@ class Search {
   }
 
   /**
-   * Probes for all addresses at once. Stops early when all candidates of a family are used. Throws ADDRESS_CONFLICT if
-   * an address that cannot be replaced is used.
+   * Probes all addresses concurrently, stopping early if every candidate in a family is in use. Throws
+   * ADDRESS_CONFLICT if a fixed address is in use.
    */
   async #probe(ms: number): Promise<void> {
     const sets = [...this.#candidates.values()].map((set) => set.map(ipOf));
@@ -241,8 +233,8 @@ class Search {
   }
 
   /**
-   * Allocates up to `size` more addresses and returns how many it got. Used addresses stay allocated, so that IPAM does
-   * not return them again.
+   * Allocates up to `size` more addresses and returns the count. Conflicting addresses stay allocated so that
+   * IPAM does not hand them out again.
    */
   async #takeMore(family: Family, size: number): Promise<number> {
     const taken: AddressRecord[] = [];

@@ -6,7 +6,7 @@ import { namesOf, published } from "../names/resolver.ts";
 import { containerOf } from "../policies/members.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 
-/** Returns the objects by which others find an endpoint by name, on this host and, if the network has them, on others. */
+/** Plans an endpoint's service discovery entries: local, plus cluster-wide on a global network. */
 export function publishedNames(
   driver: Driver,
   network: NetworkRecord,
@@ -36,7 +36,7 @@ export function publishedNames(
   ];
 }
 
-/** Returns the objects by which the other hosts hear of the entries that an endpoint has in its driver's tables. */
+/** Plans the objects that publish an endpoint's driver table entries to other hosts. */
 export function tableEntries(
   { tables }: Driver,
   network: NetworkRecord,

@@ -58,17 +58,16 @@ import { refuseTakenGateway } from "./take-address.ts";
 export interface Connection {
   readonly network: Id;
   readonly sandbox: Id;
-  /** The id of an existing endpoint, or the options of a new one. */
+  /** The ID of an existing endpoint, or options for a new one. */
   readonly endpoint: Id | NewEndpoint;
   readonly join: JoinOptions;
 }
 
-/** The options of a new endpoint. */
 export interface NewEndpoint extends EndpointOptions {
   readonly name: string;
 }
 
-/** The records of a connection that passed all checks. */
+/** The records for a validated connect request. */
 interface Checked {
   readonly network: NetworkRecord;
   readonly sandbox: SandboxRecord;
@@ -76,18 +75,21 @@ interface Checked {
 }
 
 /**
- * Connects an endpoint to a sandbox, and creates the endpoint first if it is new, like `docker network connect`. When
- * this resolves, the interface is up and the endpoint's names are published. On a network with a physical link, weft
- * first probes whether other machines have the endpoint's addresses. It holds no lock during the probe, so that many
- * endpoints can probe at once. Throws ENDPOINT_JOINED, INTERFACE_NAME_IN_USE, ADDRESS_CONFLICT, and errors of IPAM, the
- * driver and the kernel. After an error, a new endpoint is deleted again, and an existing one stays unconnected.
+ * Connects an endpoint to a sandbox, creating it first if needed, like `docker network connect`. Resolves
+ * once the interface is up and the endpoint's DNS names are published.
+ *
+ * On a network with a physical link, the addresses are first probed for conflicts. No lock is held during the
+ * probe, so endpoints can probe concurrently.
+ *
+ * Throws ENDPOINT_JOINED, INTERFACE_NAME_IN_USE, ADDRESS_CONFLICT, or an IPAM, driver or kernel error. On
+ * failure, a new endpoint is deleted and an existing one stays disconnected.
  */
 export async function connect(context: CnmContext, connection: Connection): Promise<EndpointRecord> {
   const { endpoint: given, join } = connection;
   const isNew = typeof given !== "string";
   const factsUpdate = updateNetworkFacts(context, connection.network);
   if (factsUpdate !== undefined) await factsUpdate;
-  // A stack's network and its policies come together, and its first task must not be faster than these.
+  // A stack's network and policies arrive together. Its first task must wait until the policies apply.
   if (context.policyState.changing !== undefined) await context.policyState.changing;
 
   const first = await withLocks(context, connection.network, connection.sandbox, async () => {
@@ -132,8 +134,9 @@ export async function connect(context: CnmContext, connection: Connection): Prom
 }
 
 /**
- * Checks a connection and returns its records. If the endpoint is being disconnected, waits for that first. Throws
- * NETWORK_NOT_FOUND, SANDBOX_NOT_FOUND, ENDPOINT_NOT_FOUND, ENDPOINT_JOINED, and the errors of {@link checkJoin}.
+ * Validates a connect request and returns its records, first waiting for any disconnect in progress on the
+ * endpoint. Throws NETWORK_NOT_FOUND, SANDBOX_NOT_FOUND, ENDPOINT_NOT_FOUND, ENDPOINT_JOINED, or any error
+ * from {@link checkJoin}.
  */
 async function check(context: CnmContext, { endpoint: given, ...connection }: Connection): Promise<Checked> {
   const isNew = typeof given !== "string";
@@ -154,7 +157,7 @@ async function check(context: CnmContext, { endpoint: given, ...connection }: Co
   return { network, sandbox, join };
 }
 
-/** Returns the families for which weft chooses the address, because the user named none. */
+/** Returns the address families for which the user requested no static IP. */
 function familiesToChoose({ ipv4Address, ipv6Address }: EndpointOptions): readonly Family[] {
   const families: Family[] = [];
   if (ipv4Address === undefined) families.push(4);
@@ -163,9 +166,9 @@ function familiesToChoose({ ipv4Address, ipv6Address }: EndpointOptions): readon
 }
 
 /**
- * Completes a new endpoint and connects it: calls the driver, allocates host ports, writes the records, changes the
- * host, and moves the default gateway. The caller holds both locks. If it rejects, the endpoint is not connected, and a
- * new one is deleted again.
+ * Finishes creating the endpoint and connects it: calls the driver, allocates host ports, writes the records,
+ * configures the host, and moves the default gateway. The caller must hold both locks. On failure, the
+ * endpoint is left disconnected, or deleted if it is new.
  */
 async function attach(
   context: CnmContext,
@@ -192,7 +195,7 @@ async function attach(
   let rebinding: Rebinding | undefined;
   try {
     await beginHearing(context, network, endpoint.id);
-    // The record keeps its state. After a crash the state shows whether the endpoint existed before this join.
+    // Leave `state` unchanged: crash recovery uses it to tell whether the endpoint predates this join.
     if (driver.capabilities.imperative)
       await store.transact((transaction) => write(transaction, { ...endpoint, join }, sandbox));
     isDriverCalled = true;
@@ -232,7 +235,7 @@ async function attach(
     dropStaleLostPorts(context.lostPorts, bound);
     await moveGateway(context, inGatewayOrder(others), inGatewayOrder(attachmentsOf(context, sandbox.id)));
   } catch (error) {
-    // Released before detach() publishes the former ports again, unless objects in the kernel still use the new ports.
+    // Release the new ports before detach() republishes the old ones, unless the kernel still uses them.
     if (!leavesObjectsInKernel(error)) rebinding?.undo();
     if (isDriverCalled) {
       const owner = endpointOwner(endpoint.id);
@@ -252,7 +255,7 @@ async function attach(
   return ready;
 }
 
-/** Returns the fields of a join's record that are known before the driver answers. */
+/** Returns the join record fields that are known before the driver is called. */
 function joinPlace(
   { tables }: CnmContext,
   sandbox: Id,
@@ -269,7 +272,7 @@ function joinPlace(
   };
 }
 
-/** Lets the driver replace a kernel error by an error that explains the reason. */
+/** Lets the driver translate a kernel error into a more helpful one. */
 function explainRefusal(
   driver: Driver,
   network: NetworkRecord,
@@ -292,8 +295,8 @@ interface FailedJoin {
 }
 
 /**
- * Undoes a failed join. Failures are reported as events; the endpoint then stays recorded as leaving, and a repair or
- * the next start completes the disconnect.
+ * Rolls back a failed join. If the rollback fails too, it emits an event and leaves the endpoint marked as
+ * leaving, so that a repair or the next startup finishes the disconnect.
  */
 async function detach(
   context: CnmContext,
@@ -308,7 +311,8 @@ async function detach(
   let final = leaving;
   const errors: unknown[] = [];
   try {
-    // A new sandbox loses its objects too. The kernel may have refused one of them, and would refuse it again.
+    // A new sandbox loses its objects too. The kernel may have refused one of them, and would refuse it
+    // again.
     const own = isSandboxNew ? [] : sandboxPlan(context, sandbox, attachmentsOf(context, sandbox.id));
     const changes = new Map<string, readonly Wanted[]>([
       [sandboxOwner(sandbox.id), own],
@@ -337,9 +341,9 @@ async function detach(
 }
 
 /**
- * Computes a value while the caller waits for something else. `work` runs in the next turn of the event loop. The
- * returned function returns its result, or runs it immediately if it has not run yet. `work` must have no side effects,
- * because the result may never be used. An error is thrown by the returned function.
+ * Precomputes a value while the caller awaits something else. `work` runs on the next event-loop iteration.
+ * The returned function yields its result or throws its error, running it immediately if needed. `work` must
+ * have no side effects, because the result may never be used.
  */
 export function computeAhead<T>(work: () => T): () => T {
   let outcome: { readonly result: T } | undefined;
@@ -351,7 +355,7 @@ export function computeAhead<T>(work: () => T): () => T {
     try {
       take();
     } catch {
-      // the returned function calls `work` again and throws
+      // The returned function reruns `work` and throws the error.
     }
   });
   return () => {

@@ -19,8 +19,8 @@ import { discardEndpoint } from "./remove-endpoint.ts";
 import { takeAddress, takeGateway, takeReserved } from "./take-address.ts";
 
 /**
- * Creates an endpoint and allocates its addresses. It gets an interface when it joins a sandbox. Throws INVALID_NAME,
- * ENDPOINT_EXISTS, ADDRESS_IN_USE, and errors of IPAM and the driver.
+ * Creates an endpoint and allocates its addresses. It gets an interface when it joins a sandbox. Throws
+ * INVALID_NAME, ENDPOINT_EXISTS, ADDRESS_IN_USE, or an IPAM or driver error.
  */
 export function createEndpoint(
   context: CnmContext,
@@ -44,7 +44,7 @@ export function createEndpoint(
   });
 }
 
-/** An endpoint with its allocations. It is only recorded yet if its driver is imperative. */
+/** An endpoint with its resources allocated. Not yet persisted, unless its driver is imperative. */
 export interface PreparedEndpoint {
   readonly record: EndpointRecord;
   /** Discards the endpoint. Failures are reported as events. */
@@ -52,9 +52,9 @@ export interface PreparedEndpoint {
 }
 
 /**
- * Checks the options of a new endpoint and allocates its name and addresses. The caller holds the network's lock.
- * Nothing is recorded, and the driver is not called. The network cannot be deleted until {@link completeEndpoint} or
- * {@link discardEndpoint} was called.
+ * Validates a new endpoint's options and allocates its name and addresses, without persisting it or calling
+ * the driver. The caller must hold the network lock. The network cannot be deleted until
+ * {@link completeEndpoint} or {@link discardEndpoint} is called.
  */
 export async function allocateEndpoint(
   context: CnmContext,
@@ -101,8 +101,8 @@ export async function allocateEndpoint(
 }
 
 /**
- * Calls the driver's createEndpoint for an allocated endpoint. `ports` are those of its sandbox, if it has one already. The
- * caller holds the network's lock. If it rejects, the endpoint was discarded.
+ * Calls the driver's createEndpoint for an allocated endpoint, and discards the endpoint on failure. `ports`
+ * are the sandbox's ports, if known. The caller must hold the network lock.
  */
 export async function completeEndpoint(
   context: CnmContext,
@@ -133,7 +133,7 @@ export async function completeEndpoint(
   }
 }
 
-/** Returns a random MAC address for an endpoint of the network, or undefined if the network's driver decides about it. */
+/** Returns a random MAC address for a new endpoint, or undefined if the driver assigns it. */
 export async function newMacAddress(
   context: CnmContext,
   network: NetworkRecord,
@@ -145,9 +145,7 @@ export async function newMacAddress(
   return hasOwnMac || capabilities.requiresMacAddress ? randomMac(context.random) : undefined;
 }
 
-/**
- * Throws NETWORK_FULL if the network has its maximum number of endpoints. Waits for endpoints that are being deleted.
- */
+/** Throws NETWORK_FULL if the network is still at its endpoint limit after pending deletions. */
 async function refuseBeyondLimit(
   { tables, background }: CnmContext,
   network: NetworkRecord,
@@ -165,10 +163,7 @@ async function refuseBeyondLimit(
   );
 }
 
-/**
- * Returns the endpoint's addresses, completed by those that the driver chose. Throws INVALID_DRIVER_RESPONSE if the driver
- * changed a given address.
- */
+/** Merges in driver-assigned addresses. Throws INVALID_DRIVER_RESPONSE if the driver changed an existing one. */
 function merged(
   driver: Driver,
   record: EndpointRecord,
@@ -196,7 +191,7 @@ function merged(
   return { addresses, macAddress: record.macAddress ?? answer.macAddress };
 }
 
-/** Writes an endpoint's record and the leases of its addresses. */
+/** Writes an endpoint's record and address leases. */
 export function writeEndpoint(
   { tables }: CnmContext,
   transaction: Transaction,

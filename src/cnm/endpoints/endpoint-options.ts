@@ -22,47 +22,47 @@ import type { Tables } from "../records/tables.ts";
 import { endpointOption, interfaceSysctls } from "../sandboxes/sysctl-options.ts";
 import { inUse } from "./take-address.ts";
 
-/** The options of a new endpoint. */
+/** Options for creating an endpoint. */
 export interface EndpointOptions {
-  /** Default: a random id. */
+  /** Default: a random ID. */
   readonly id?: Id;
-  /** The IPv4 address. Default: a free one. */
+  /** A static IPv4 address. Default: allocated by IPAM. */
   readonly ipv4Address?: string;
   readonly ipv6Address?: string;
-  /** Whether the endpoint gets no address of a family for which none is named. */
+  /** Assign only the explicitly requested addresses, and don't allocate one for other families. */
   readonly onlyNamedAddresses?: boolean;
-  /** Addresses that weft chooses only if no other is free, because somebody will ask for them. */
+  /** Addresses to allocate only as a last resort, because they will be requested as static IPs. */
   readonly avoidedAddresses?: readonly IpAddress[];
-  /** Default: a random one. */
+  /** Default: a random MAC address. */
   readonly macAddress?: string;
   /** Additional link-local addresses, in 169.254.0.0/16 or fe80::/64. */
   readonly linkLocalAddresses?: readonly string[];
-  /** Additional names of the endpoint in the network. */
+  /** Additional DNS names for the endpoint on this network. */
   readonly aliases?: readonly string[];
-  /** Endpoint options by their full names, such as `com.docker.network.endpoint.ifname`. */
+  /** Endpoint options keyed by full name, such as `com.docker.network.endpoint.ifname`. */
   readonly options?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
 }
 
-/** The options of a connection between an endpoint and a sandbox. */
+/** Options for joining an endpoint to a sandbox. */
 export interface JoinOptions {
   /** The endpoint with the highest priority provides the sandbox's default gateway. Default: 0. */
   readonly priority?: number;
-  /** The name of the interface in the sandbox. Default: the driver's prefix and a number, such as eth0. */
+  /** The interface name inside the sandbox. Default: the driver's prefix plus a number, such as eth0. */
   readonly interfaceName?: string;
   /**
-   * Private names of the sandbox for other containers in the network, as with `docker run --link`: the container's name
-   * by alias. The other container need not exist yet.
+   * Maps aliases to container names, like `docker run --link`. The aliases are visible only to this sandbox,
+   * and the target container need not exist yet.
    */
   readonly links?: Readonly<Record<string, string>>;
-  /** Needed exactly if the sandbox has the option `handover`. */
+  /** Required if the sandbox was created with `handover`, and not allowed otherwise. */
   readonly handover?: Handover;
   readonly signal?: AbortSignal;
 }
 
 /**
- * Checks the options of a new endpoint without allocating anything. Throws INVALID_NAME, INVALID_OPTION,
- * INVALID_ADDRESS, INVALID_MAC, UNKNOWN_OPTION, NETWORK_CONFIG, ADDRESS_IN_USE.
+ * Validates endpoint options without allocating anything. Throws INVALID_NAME, INVALID_OPTION,
+ * INVALID_ADDRESS, INVALID_MAC, UNKNOWN_OPTION, NETWORK_CONFIG or ADDRESS_IN_USE.
  */
 export function checkEndpoint(
   context: CnmContext,
@@ -82,13 +82,13 @@ export function checkEndpoint(
   };
 }
 
-/** Throws NETWORK_CONFIG if the network is a configuration network. */
+/** Throws NETWORK_CONFIG if the network is config-only. */
 export function refuseConfigOnly({ configOnly }: NetworkRecord): void {
   if (configOnly)
     throw new WeftError("NETWORK_CONFIG", "cannot create endpoint on configuration-only network");
 }
 
-/** Refuses options that Docker supports only on user-defined networks. Throws INVALID_OPTION. */
+/** Rejects options that Docker supports only on user-defined networks. Throws INVALID_OPTION. */
 function refuseOnPredefined({ ipv4Address, ipv6Address, aliases = [] }: EndpointOptions): void {
   if (ipv4Address !== undefined || ipv6Address !== undefined)
     throw new WeftError(
@@ -103,8 +103,8 @@ function refuseOnPredefined({ ipv4Address, ipv6Address, aliases = [] }: Endpoint
 }
 
 /**
- * Returns the families for which an endpoint gets an address, each with the address that the user named, if any. Throws
- * INVALID_ADDRESS, INVALID_IPAM_CONFIG.
+ * Returns the address families to allocate for an endpoint, each with the requested static IP, if any. Throws
+ * INVALID_ADDRESS or INVALID_IPAM_CONFIG.
  */
 function wantedAddresses(network: NetworkRecord, options: EndpointOptions) {
   const wanted: [Family, IpAddress | undefined][] = [];
@@ -123,8 +123,8 @@ function wantedAddresses(network: NetworkRecord, options: EndpointOptions) {
 }
 
 /**
- * Checks the options of an endpoint. Options that weft does not know are allowed only for imperative drivers, which
- * check them themselves. Throws INVALID_OPTION, INVALID_NAME, UNKNOWN_OPTION.
+ * Validates an endpoint's driver options. Unknown options are allowed only for imperative drivers, which do
+ * their own validation. Throws INVALID_OPTION, INVALID_NAME or UNKNOWN_OPTION.
  */
 function checkEndpointOptions(
   { name, capabilities }: Pick<Driver, "name" | "capabilities">,
@@ -151,12 +151,12 @@ function checkEndpointOptions(
   interfaceSysctls(sysctls ?? "");
 }
 
-/** Prefix lengths of link-local addresses, as in Docker (moby: daemon/libnetwork/endpoint.go, linkLocalMask). */
+/** Link-local prefix lengths, as in Docker (moby: daemon/libnetwork/endpoint.go, linkLocalMask). */
 const linkLocalLength = { 4: 16, 6: 64 } as const;
 
 /**
- * Parses the additional link-local addresses of an endpoint. Throws INVALID_ADDRESS, INVALID_OPTION, and ADDRESS_IN_USE
- * if another endpoint of the network has one of them.
+ * Parses an endpoint's additional link-local addresses. Throws INVALID_ADDRESS, INVALID_OPTION, or
+ * ADDRESS_IN_USE if another endpoint on the network uses one.
  */
 export function linkLocalAddresses(
   tables: Tables,
@@ -192,13 +192,13 @@ function linkLocal(text: string, network: NetworkRecord): InterfaceAddress {
   }
 }
 
-/** Returns the options with the interface name. If they have none, it comes from the endpoint's own options. */
+/** Defaults the join's interface name to the endpoint's `ifname` option. */
 export function withInterfaceName(join: JoinOptions, endpoint: EndpointRecord["options"] = {}): JoinOptions {
   const interfaceName = join.interfaceName ?? endpoint[endpointOption.ifname];
   return interfaceName === undefined ? join : { ...join, interfaceName };
 }
 
-/** A network that a sandbox is connected to, and the name of the interface, if it exists already. */
+/** A network that the sandbox is connected to, with the interface name if already assigned. */
 export interface OtherJoin {
   readonly network: NetworkRecord;
   readonly ifname: string | undefined;
@@ -213,8 +213,8 @@ export function otherJoins(context: CnmContext, { id }: SandboxRecord): readonly
 }
 
 /**
- * Checks whether a sandbox can join a network with these options. Throws ABORTED, INVALID_NAME, INVALID_OPTION,
- * ENDPOINT_JOINED or INTERFACE_NAME_IN_USE.
+ * Checks whether a sandbox can join a network with these options. Throws ABORTED, INVALID_NAME,
+ * INVALID_OPTION, ENDPOINT_JOINED or INTERFACE_NAME_IN_USE.
  */
 export function checkJoin(
   context: CnmContext,
@@ -273,7 +273,7 @@ export function checkJoin(
   }
 }
 
-/** Whether the network has the driver `null`. A sandbox on such a network can join no other. */
+/** Whether the network uses the `null` driver, which rules out joining any other network. */
 function isPrivate(context: CnmContext, network: NetworkRecord): boolean {
   const capabilities = context.drivers.get(network.driver)?.capabilities;
   return capabilities !== undefined && !capabilities.needsAddresses && !capabilities.hostNetns;

@@ -19,7 +19,7 @@ import { connect } from "./connect.ts";
 import type { JoinOptions } from "./endpoint-options.ts";
 import { deleteEndpoint, disconnect } from "./remove-endpoint.ts";
 
-/** Details of an endpoint. */
+/** A snapshot of an endpoint, as returned by {@link Endpoint.info}. */
 export interface EndpointInfo {
   readonly id: Id;
   readonly name: string;
@@ -28,20 +28,17 @@ export interface EndpointInfo {
   readonly ipv4Address: InterfaceAddress | undefined;
   readonly ipv6Address: InterfaceAddress | undefined;
   readonly linkLocalAddresses: readonly InterfaceAddress[];
-  /** The default gateways that the network offers. Empty while the endpoint is not connected. */
+  /** The network's default gateways. Empty while the endpoint is disconnected. */
   readonly gateways: readonly IpAddress[];
   readonly sandbox: Id | undefined;
-  /** The name of the interface in the sandbox. */
+  /** The interface name inside the sandbox. */
   readonly interfaceName: string | undefined;
   readonly aliases: readonly string[];
-  /** Details from the driver. */
+  /** Driver-specific information. */
   readonly driverInfo: Readonly<Record<string, unknown>>;
 }
 
-/**
- * A handle for an endpoint: a network's interface for a sandbox, connected or not. It reads the current record at each
- * call.
- */
+/** A handle to an endpoint, which attaches a sandbox to a network. Each call reads current state. */
 export class Endpoint {
   readonly id: Id;
   readonly name: string;
@@ -55,12 +52,12 @@ export class Endpoint {
     this.networkId = network;
   }
 
-  /** Returns the endpoint's record: the user's options and what was allocated. Throws ENDPOINT_NOT_FOUND. */
+  /** Returns the stored record: user options and allocated resources. Throws ENDPOINT_NOT_FOUND. */
   record(): EndpointRecord {
     return endpointOf(this.#context, this.id);
   }
 
-  /** Returns the details of the endpoint. Throws ENDPOINT_NOT_FOUND. */
+  /** Returns the endpoint's addresses, sandbox and driver info. Throws ENDPOINT_NOT_FOUND. */
   async info(): Promise<EndpointInfo> {
     const record = endpointOf(this.#context, this.id);
     const network = networkOf(this.#context, record.network);
@@ -87,9 +84,9 @@ export class Endpoint {
   }
 
   /**
-   * Connects the endpoint to a sandbox. When this resolves, the interface is up and the endpoint's names are published.
-   * Throws ENDPOINT_JOINED, INTERFACE_NAME_IN_USE, ADDRESS_CONFLICT, and errors of the driver and the kernel; then the
-   * endpoint stays unconnected.
+   * Connects the endpoint to a sandbox. Resolves once the interface is up and its DNS names are published.
+   * Throws ENDPOINT_JOINED, INTERFACE_NAME_IN_USE, ADDRESS_CONFLICT, or a driver or kernel error, leaving the
+   * endpoint disconnected.
    */
   async join(sandbox: { readonly id: Id }, options: JoinOptions = {}): Promise<void> {
     await this.#context.operations.run(
@@ -104,13 +101,13 @@ export class Endpoint {
     );
   }
 
-  /** Replaces the additional names of a connected endpoint. Throws INVALID_NAME, ENDPOINT_NOT_FOUND. */
+  /** Replaces a connected endpoint's DNS aliases. Throws INVALID_NAME or ENDPOINT_NOT_FOUND. */
   async setAliases(aliases: readonly string[]): Promise<void> {
     for (const alias of aliases) checkName("alias", alias);
     await this.#change((endpoint) => ({ ...endpoint, aliases }));
   }
 
-  /** Lets a connected endpoint take connections for a service, from all hosts. Throws ENDPOINT_NOT_FOUND. */
+  /** Registers a connected endpoint as a service backend on all hosts. Throws ENDPOINT_NOT_FOUND. */
   setBackend(backend: Backend): Promise<void> {
     return this.#change((endpoint) => ({
       ...endpoint,
@@ -136,7 +133,7 @@ export class Endpoint {
           await reconciler.change(new Map([[endpointOwner(endpoint.id), endpointPlan(context, endpoint)]]));
         });
       } finally {
-        await followed; // it changes every sandbox on the network, and no other container has to wait for that
+        await followed; // outside the lock, because it updates every sandbox on the network
       }
     });
   }
@@ -149,10 +146,7 @@ export class Endpoint {
     );
   }
 
-  /**
-   * Deletes the endpoint. With `force` it is first disconnected from its sandbox. Throws ENDPOINT_JOINED,
-   * ENDPOINT_NOT_FOUND.
-   */
+  /** Deletes the endpoint. `force` disconnects it first. Throws ENDPOINT_JOINED, ENDPOINT_NOT_FOUND. */
   async delete({ force = false }: { readonly force?: boolean } = {}): Promise<void> {
     await this.#context.operations.run(async () => {
       const endpoint = endpointOf(this.#context, this.id);

@@ -11,7 +11,7 @@ import {
 import { callDriver, driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import type { EndpointRecord, JoinRecord } from "../records/records.ts";
 
-/** What decides whether a network provides a sandbox's default gateway. */
+/** The criteria for choosing which network provides a sandbox's default gateway. */
 export interface GatewayRank {
   /** The endpoint's gateway priority. */
   readonly priority: number;
@@ -22,8 +22,9 @@ export interface GatewayRank {
 }
 
 /**
- * Compares for `sort`, so that the best default gateway comes first. The order is: highest priority, networks that are not internal,
- * most families, and then the network's name. Docker uses the same order (moby: daemon/libnetwork/sandbox.go, Endpoint.Less).
+ * Comparator that sorts the best default gateway first: by priority, then non-internal networks, then number
+ * of address families, then network name. This matches Docker (moby: daemon/libnetwork/sandbox.go,
+ * Endpoint.Less).
  */
 export function compareGateways(a: GatewayRank, b: GatewayRank): number {
   return (
@@ -39,17 +40,17 @@ export function inGatewayOrder(attachments: readonly EndpointAttachment[]): read
   return attachments.toSorted((a, b) => compareGateways(rankOf(a), rankOf(b)));
 }
 
-/** The default gateway of a sandbox for one address family. */
+/** A sandbox's default route for one address family. */
 export interface Way {
   readonly attachment: EndpointAttachment;
-  /** Undefined if the default route needs no gateway address and leads directly to the link. */
+  /** Undefined for an on-link default route. */
   readonly gateway: IpAddress | undefined;
 }
 
 /**
- * Returns the default gateway for a family, from attachments in gateway order. Returns undefined if an attachment with
- * a higher priority gets its default route from a router on its link (router advertisements): the kernel would prefer
- * weft's route to that one.
+ * Picks a family's default route from attachments in gateway order. Returns undefined if a higher-priority
+ * attachment gets its default route from router advertisements, because a route installed by weft would
+ * override it.
  */
 export function gatewayFor(ordered: readonly EndpointAttachment[], family: Family): Way | undefined {
   let advertised: number | undefined;
@@ -77,17 +78,14 @@ function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/**
- * Returns the attachment that provides a sandbox's default gateway, if any. `ordered` are its attachments in gateway
- * order.
- */
+/** Returns the attachment providing the default gateway, if any. `ordered` is in gateway order. */
 function gatewayAttachment(ordered: readonly EndpointAttachment[]): EndpointAttachment | undefined {
   return (gatewayFor(ordered, 4) ?? gatewayFor(ordered, 6))?.attachment;
 }
 
 /**
- * Returns the record of the endpoint that becomes the gateway, marked as `pending`. It must be written before
- * {@link moveGateway} calls the driver. Returns undefined if the gateway does not change or its driver is not
+ * Returns the new gateway endpoint's record, marked `pending`. It must be persisted before
+ * {@link moveGateway} calls the driver. Returns undefined if the gateway is unchanged or its driver is not
  * imperative.
  */
 export function newGatewayRecord(
@@ -101,8 +99,8 @@ export function newGatewayRecord(
 }
 
 /**
- * Tells the drivers that another endpoint now provides the sandbox's default gateway. If the new driver refuses, the
- * former endpoint becomes the gateway again, unless it has left the sandbox.
+ * Notifies the drivers that the sandbox's default gateway has moved to another endpoint. If the new driver
+ * fails, the previous gateway is restored, unless it has left the sandbox.
  */
 export async function moveGateway(
   context: CnmContext,
@@ -143,7 +141,7 @@ async function replaceGateway(
   }
 }
 
-/** Tells a driver that an endpoint is the gateway. The record must already say `pending`. */
+/** Notifies the driver that an endpoint is the gateway. The record must already be `pending`. */
 async function tellGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
   const { endpoint, network } = attachment;
   const driver = driverOf(context, network.driver);
@@ -154,7 +152,7 @@ async function tellGateway(context: CnmContext, attachment: EndpointAttachment):
   recordGatewayState(context, attachment, "programmed");
 }
 
-/** Tells a driver that an endpoint is no longer the gateway. */
+/** Notifies the driver that an endpoint is no longer the gateway. */
 export async function revokeGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
   const { endpoint, network } = attachment;
   const driver = driverOf(context, network.driver);
@@ -164,7 +162,7 @@ export async function revokeGateway(context: CnmContext, attachment: EndpointAtt
   recordGatewayState(context, attachment, undefined);
 }
 
-/** Marks an endpoint in a transaction as `pending`, before weft tells the driver that the endpoint is the gateway. */
+/** Sets an endpoint's gateway state to `pending`. Commit this before notifying the driver. */
 export function putGatewayPending(
   { tables }: CnmContext,
   transaction: Transaction,
@@ -173,7 +171,7 @@ export function putGatewayPending(
   tables.endpoints.change(transaction, id, (record) => withGatewayState(record, "pending"));
 }
 
-/** Marks an endpoint as `pending`, and then tells its driver that it is the gateway. */
+/** Marks an endpoint `pending`, then notifies its driver that it is the gateway. */
 async function programGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
   const { endpoint } = attachment;
   await context.store.transact((transaction) => putGatewayPending(context, transaction, endpoint));
@@ -183,12 +181,12 @@ async function programGateway(context: CnmContext, attachment: EndpointAttachmen
   await tellGateway(context, attachment);
 }
 
-/** Whether the endpoint's driver keeps its own state, so that weft must record what it told the driver. */
+/** Whether the endpoint's driver is stateful, in which case calls to it must be recorded. */
 function hasImperativeDriver(context: CnmContext, { network }: EndpointAttachment): boolean {
   return driverOf(context, network.driver).capabilities.imperative;
 }
 
-/** Records what a driver knows. If a crash loses this write, the driver is told again. */
+/** Records the driver's gateway state. If a crash loses this write, the driver call is repeated. */
 function recordGatewayState(
   context: CnmContext,
   attachment: EndpointAttachment,
@@ -211,12 +209,12 @@ function withGatewayState(record: EndpointRecord, state: JoinRecord["gatewayStat
   return record.join === undefined ? record : { ...record, join: { ...record.join, gatewayState: state } };
 }
 
-/** Called when a driver refuses a call. */
+/** Called when a driver call fails. */
 type OnError = (attachment: EndpointAttachment, error: unknown) => void;
 
 /**
- * Tells imperative drivers which endpoints provide default gateways, if a crash interrupted such a call. This runs in
- * the background, so that a slow driver does not delay the start. A call that may have been made is revoked first.
+ * Replays gateway calls to imperative drivers that a crash interrupted. Runs in the background so that a slow
+ * driver does not delay startup. If a call may already have gone through, it is revoked first.
  */
 export function restoreGateways(context: CnmContext, onError: OnError): void {
   for (const { id, state } of context.tables.sandboxes.all()) {
@@ -224,9 +222,9 @@ export function restoreGateways(context: CnmContext, onError: OnError): void {
     const leaving = [...context.tables.endpoints.all()].filter(
       ({ join }) => join?.sandbox === id && join.leaving === true,
     );
-    // Takes the lock before any operation can: an operation that has it may wait for all background work.
+    // Take the lock before any operation can, since its holder may wait for all background work.
     const restored = context.locks.run(sandboxOwner(id), async () => {
-      // The former gateway must be revoked before the new one is programmed.
+      // The previous gateway must be revoked before the new one is programmed.
       for (const endpoint of leaving) await context.background.settled(endpointOwner(endpoint.id));
       for (const one of gatewayMismatches(context, id)) await correct(context, one, onError);
     });
@@ -234,13 +232,13 @@ export function restoreGateways(context: CnmContext, onError: OnError): void {
   }
 }
 
-/** An endpoint whose driver has outdated information about the gateway. */
+/** An endpoint whose driver has stale gateway state. */
 interface GatewayMismatch {
   readonly attachment: EndpointAttachment;
   readonly isGateway: boolean;
 }
 
-/** Returns the endpoints of a sandbox whose drivers have outdated information. The gateway comes last. */
+/** Returns a sandbox's endpoints whose drivers have stale gateway state, with the gateway last. */
 function gatewayMismatches(context: CnmContext, sandbox: Id): readonly GatewayMismatch[] {
   const attachments = inGatewayOrder(attachmentsOf(context, sandbox));
   const gateway = gatewayAttachment(attachments);

@@ -3,16 +3,17 @@ import type { Wanted } from "../../reconciler/index.ts";
 import type { EndpointRecord } from "../records/records.ts";
 
 /**
- * Returns the name on the host of the link that weft hands to an engine. A plugin names its own link. Otherwise it is `weft` and 11
- * digits of the endpoint's id, 15 bytes in all.
+ * Returns the host-side name of the link handed over to a container engine. Plugins name their own links.
+ * Otherwise the name is `weft` plus 11 characters of the endpoint ID, 15 bytes in total.
  */
 export function handedOverLink({ id, join }: EndpointRecord): string {
   return join?.answer?.link ?? `weft${id.slice(0, 11)}`;
 }
 
 /**
- * Returns weft's share of an endpoint's interface after a handover: the link and its way into the network. Once the interface is up in
- * the sandbox `netns`, the plan also has the driver's announcements. `planAt` returns the driver's plan for an interface at some place.
+ * Plans the parts of a handed-over interface that weft still manages: the link and its attachment to the
+ * network. Once the interface is up in `netns`, the plan also includes the driver's address announcements.
+ * `planAt` returns the driver's plan for a given namespace and interface name.
  */
 export function handoverPlan(
   endpoint: EndpointRecord,
@@ -24,8 +25,8 @@ export function handoverPlan(
     const { object } = wanted;
     if (object.kind !== "link") return "link" in object && object.link === name ? [] : [wanted];
     const { spec } = object;
-    if (spec.type === "moved") return []; // a plugin's link is on the host already
-    // The plan also has links that all endpoints share, such as an overlay's bridge.
+    if (spec.type === "moved") return []; // a plugin's link is already on the host
+    // The plan also includes links shared by all endpoints, such as an overlay's bridge.
     const isOwn = (spec.type === "veth" ? spec.peer.name : object.name) === name;
     return [isOwn ? { ...wanted, object: { ...object, handedOver: true } } : wanted];
   });

@@ -9,15 +9,15 @@ import { published } from "../names/resolver.ts";
 import type { EndpointRecord, NetworkRecord, RemoteRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
 
-/** News of an endpoint on another host. */
+/** An update about an endpoint on another host. */
 export type RemoteNews =
   | { readonly news: "endpoint"; readonly endpoint: RemoteRecord }
   | { readonly news: "end"; readonly id: Id };
 
 /**
- * Records what other hosts told of their endpoints, and makes this host match. Until the records have changed, this
- * function does not wait, so a sandbox that joins the network at the same time finds the endpoints too. Never rejects:
- * failures are reported as events.
+ * Records endpoint updates from other hosts and applies them locally. The records are updated synchronously,
+ * so a sandbox joining the network concurrently also sees the endpoints. Never rejects: failures are reported
+ * as events.
  */
 export async function hearOfRemotes(context: CnmContext, news: readonly RemoteNews[]): Promise<void> {
   const records = news.flatMap((one) => record(context, one));
@@ -29,14 +29,15 @@ export async function hearOfRemotes(context: CnmContext, news: readonly RemoteNe
 }
 
 /**
- * Hears of the other hosts' endpoints before an endpoint joins a network of the cluster. The overlay driver does that itself, while it
- * gets the host's own addresses. Throws NODE_REMOVED, NETWORK_NOT_FOUND and the errors of a manager.
+ * Subscribes to remote endpoint updates before an endpoint joins a cluster network. The overlay driver
+ * subscribes on its own when it allocates this host's addresses. Throws NODE_REMOVED, NETWORK_NOT_FOUND, or
+ * an error from the manager.
  */
 export async function beginHearing(context: CnmContext, network: NetworkRecord, endpoint: Id): Promise<void> {
   if (isOfOtherDriver(network)) await context.cluster?.hearOf(network.id, endpoint);
 }
 
-/** Undoes {@link beginHearing}, also after its error. */
+/** Undoes {@link beginHearing}. Safe to call even if that failed. */
 export function endHearing(context: CnmContext, network: NetworkRecord, endpoint: Id): void {
   if (isOfOtherDriver(network)) context.cluster?.leaveNetwork(driverNetwork(network), endpoint);
 }
@@ -45,14 +46,15 @@ function isOfOtherDriver({ scope, driver }: NetworkRecord): boolean {
   return scope === "global" && driver !== "overlay";
 }
 
-/** Each record has a write of its own, so that a record that the store refuses does not keep the others out. */
+/** Writes each record separately, so that a rejected record does not block the others. */
 function saveLater({ store, tables }: CnmContext, ids: Iterable<Id>): void {
   for (const id of ids) store.transactLater((transaction) => tables.remotes.save(transaction, id));
 }
 
 /**
- * Makes this host reach all remote endpoints of a network that it has just joined. This is no part of the join's own change, because
- * nothing that another host tells may make a join fail. Never rejects: failures are reported as events.
+ * Programs all remote endpoints of a network that this host has just joined. Kept separate from the join
+ * itself so that data from another host can never make a join fail. Never rejects: failures are reported as
+ * events.
  */
 export function reachRemotes(context: CnmContext, network: Id): Promise<void> {
   return applyRemotes(
@@ -62,9 +64,9 @@ export function reachRemotes(context: CnmContext, network: Id): Promise<void> {
 }
 
 /**
- * Applies the changes of this host's first endpoint in a network, and reaches the remote endpoints. The other hosts hear of the
- * endpoint last: they send to it at once, and this host takes and answers packets only from hosts whose endpoints it has planned.
- * Throws the kernel's errors for `changes`.
+ * Applies the changes for this host's first endpoint on a network and programs the remote endpoints. The new
+ * endpoint is announced last, because peers start sending to it immediately and this host only exchanges
+ * packets with hosts whose endpoints are programmed. Throws kernel errors from applying `changes`.
  */
 export async function applyFirstJoin(
   context: CnmContext,
@@ -79,7 +81,7 @@ export async function applyFirstJoin(
   await context.reconciler.change(new Map([[owner, plan]]));
 }
 
-/** Applies the plans of remote endpoints. If the kernel refuses them, it halves the list until it has found the endpoints at fault. */
+/** Applies remote endpoint plans. On a kernel error, bisects the list to isolate the bad endpoints. */
 async function applyRemotes(context: CnmContext, ids: readonly Id[]): Promise<void> {
   const [first] = ids;
   if (first === undefined) return;
@@ -89,7 +91,7 @@ async function applyRemotes(context: CnmContext, ids: readonly Id[]): Promise<vo
   } catch (error) {
     if (ids.length === 1) {
       context.events.emit({ event: "follow-failed", what: remoteOwner(first), error });
-      await takeDown(context, new Map([[remoteOwner(first), []]])); // its former objects could conflict with another endpoint's
+      await takeDown(context, new Map([[remoteOwner(first), []]])); // its old objects could conflict with another endpoint's
       return;
     }
     const half = ids.length >> 1;
@@ -98,14 +100,14 @@ async function applyRemotes(context: CnmContext, ids: readonly Id[]): Promise<vo
   }
 }
 
-/** Changes the records of remote endpoints, and returns the records that came or went. */
+/** Applies one update to the remote endpoint table and returns the added and removed records. */
 function record({ tables }: CnmContext, news: RemoteNews): readonly RemoteRecord[] {
   const { remotes } = tables;
   if (news.news === "endpoint") {
     const { endpoint } = news;
-    if (deepEqual(remotes.get(endpoint.id), endpoint)) return []; // a node that returns tells everything again
+    if (deepEqual(remotes.get(endpoint.id), endpoint)) return []; // a rejoining node resends everything
     if (tables.networks.get(endpoint.network) === undefined || isLocal(tables, endpoint)) return [];
-    // An address moves to another host faster than the news of its former endpoint's end.
+    // An address can be reused on another host before we learn that its old endpoint is gone.
     const former = remotes.sharing(endpoint.network, endpoint);
     for (const { id } of former) remotes.remove(id);
     remotes.set(endpoint);
@@ -117,7 +119,7 @@ function record({ tables }: CnmContext, news: RemoteNews): readonly RemoteRecord
   return [known];
 }
 
-/** Whether an endpoint of this host has one of the remote endpoint's addresses, or its MAC address. */
+/** Whether a local endpoint shares an IP or MAC address with the remote endpoint. */
 function isLocal(tables: Tables, { network, addresses, macAddress }: RemoteRecord): boolean {
   return [...tables.endpointsOf(network).values()].some((id) => {
     const local = tables.endpoints.get(id);
@@ -129,8 +131,8 @@ function isLocal(tables: Tables, { network, addresses, macAddress }: RemoteRecor
 }
 
 /**
- * Deletes the records of remote endpoints with the addresses of an endpoint that has joined on this host: no other host can still have
- * them. Returns the changes that remove their objects. The caller applies them in the same tick.
+ * Deletes remote endpoint records that share an address with a newly joined local endpoint, since they must
+ * be stale. Returns the changes that remove their objects, which the caller must apply in the same tick.
  */
 export function deleteReplacedRemotes(context: CnmContext, endpoint: EndpointRecord): Change[] {
   const { network, addresses, macAddress } = endpoint;
@@ -144,15 +146,15 @@ export function deleteReplacedRemotes(context: CnmContext, endpoint: EndpointRec
   return former.map((id): Change => [remoteOwner(id), []]);
 }
 
-/** Returns what changes for remote endpoints when endpoints of this host have left `networks`. */
+/** Returns changes that remove the remote endpoints of any `networks` this host is no longer on. */
 export function remotesAfterLeave(context: CnmContext, networks: readonly Id[]): Change[] {
   const left = networks.filter((network) => !isOnHost(context, network));
   return left.flatMap((network) => context.tables.remotes.of(network)).map(({ id }) => [remoteOwner(id), []]);
 }
 
 /**
- * Returns the objects by which this host reaches an endpoint on another one, and its names. Returns nothing if there is no
- * such endpoint any more, or if this host has no endpoint of the network itself.
+ * Plans the data path and DNS names for a remote endpoint. Empty if the endpoint no longer exists or this
+ * host is not on its network.
  */
 export function remotePlan(context: CnmContext, remote: RemoteRecord | undefined): readonly Wanted[] {
   const network = remote && context.tables.networks.get(remote.network);

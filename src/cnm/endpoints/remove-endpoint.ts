@@ -33,9 +33,9 @@ import {
 import { endHearing, remotesAfterLeave } from "./remote-endpoints.ts";
 
 /**
- * Disconnects an endpoint from its sandbox. When this resolves, its names are withdrawn; its interface is removed in
- * the background. Once the disconnect is recorded it always completes, if necessary at the next start. Throws
- * ENDPOINT_NOT_JOINED.
+ * Disconnects an endpoint from its sandbox. Resolves once its DNS names are withdrawn; the interface is
+ * removed in the background. A committed disconnect always completes, at the next startup if necessary.
+ * Throws ENDPOINT_NOT_JOINED.
  */
 export async function disconnect(
   context: CnmContext,
@@ -76,25 +76,25 @@ export async function disconnect(
     ]);
     const takenDown = takeDown(context, changes);
     const now = inGatewayOrder(attachmentsOf(context, sandbox.id));
-    // The driver is told about the gateway before it is told that the endpoint leaves.
+    // Notify the driver of the gateway change before calling its leave().
     const withdrawn = takenDown
       .then(() => moveGateway(context, former, now))
       .catch((error: unknown) =>
         context.events.emit({ event: "removal-failed", what: endpointOwner(record.id), error }),
       );
-    // No other endpoint may get a task's address while a sandbox still leads connections there.
+    // A task's address must not be reused while any sandbox still load balances to it.
     const followed = followBackends(context, [asServing(leaving)]);
     finishEndpointLater(context, record.id, removedAfter(Promise.all([withdrawn, followed]), takenDown));
     await withdrawn;
     return { followed };
   });
-  await followed; // it changes every sandbox on the network, and no other container has to wait for that
+  await followed; // outside the lock, because it updates every sandbox on the network
 }
 
 /**
- * Adjusts the port bindings of a sandbox that loses an endpoint, because its ports may now be published through another
- * network. If a new port cannot be allocated, reports an event and keeps the current bindings, so that the disconnect
- * can go on.
+ * Updates a sandbox's port bindings when it loses an endpoint, since its ports may move to another network.
+ * If a new port cannot be allocated, emits an event and keeps the current bindings so that the disconnect can
+ * proceed.
  */
 async function rebindWithout(
   context: CnmContext,
@@ -109,10 +109,7 @@ async function rebindWithout(
   }
 }
 
-/**
- * Publishes the sandbox's ports again after a disconnect that could not be recorded; {@link rebind} may have
- * unpublished some.
- */
+/** Republishes ports after a disconnect fails to commit, as {@link rebind} may have removed some. */
 async function republish(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
   if (sandbox.ports.length === 0) return;
   await applySandbox(context, sandbox).catch((error: unknown) =>
@@ -121,8 +118,8 @@ async function republish(context: CnmContext, sandbox: SandboxRecord): Promise<v
 }
 
 /**
- * Completes the disconnect or the deletion of an endpoint, or both, in the background, once `removed` resolves.
- * `removed` resolves when the endpoint's interface is gone from the kernel.
+ * Finishes disconnecting and/or deleting an endpoint in the background. Waits for `removed`, which resolves
+ * once the interface is gone from the kernel.
  */
 export function finishEndpointLater(context: CnmContext, id: Id, removed: Promise<void>): void {
   context.background.start(endpointOwner(id), async () => {
@@ -138,12 +135,12 @@ async function finishLeave(context: CnmContext, id: Id): Promise<void> {
   const network = record === undefined ? undefined : context.tables.networks.get(record.network);
   if (record?.join?.leaving !== true || network === undefined) return;
   endHearing(context, network, id);
-  // A crash or an error prevented the first call, so the driver still treats the endpoint as the gateway.
-  // If this call fails too, the leave has to wait: nothing would repeat the call afterwards.
+  // A crash or error prevented the revoke call, so the driver still treats this endpoint as the gateway. If
+  // the retry fails, don't proceed with the leave, because nothing would retry the revoke afterward.
   if (record.join.gatewayState !== undefined) await revokeGateway(context, { endpoint: record, network });
   const driver = driverOf(context, network.driver);
   await callDriver(driver, "leave", () => driver.leave(driverNetwork(network), driverEndpoint(record)));
-  // The endpoint may be deleted at the same time, so this changes only the current record.
+  // The endpoint may be deleted concurrently, so update the stored record instead of overwriting it.
   await context.store.transact((transaction) => context.tables.endpoints.putDisconnected(transaction, id));
   const now = context.tables.endpoints.get(id);
   if (now !== undefined) context.tables.setEndpoint({ ...now, join: undefined });
@@ -155,8 +152,8 @@ function notJoined(id: Id): WeftError {
 }
 
 /**
- * Deletes an endpoint that is not connected to a sandbox. Once the deletion is recorded it always completes, if
- * necessary at the next start. Throws ENDPOINT_NOT_FOUND, ENDPOINT_JOINED.
+ * Deletes a disconnected endpoint. A committed deletion always completes, at the next startup if necessary.
+ * Throws ENDPOINT_NOT_FOUND or ENDPOINT_JOINED.
  */
 export function deleteEndpoint(
   context: CnmContext,
@@ -171,7 +168,7 @@ export function deleteEndpoint(
         `endpoint with name ${record.name} id ${record.id} has active containers (${sandbox?.containerId ?? record.join.sandbox})`,
       );
     }
-    // A disconnect that is still running may change the record too, so this changes only `state` in the current record.
+    // A disconnect in progress may also modify the record, so update only `state`.
     const deleted = (one: EndpointRecord): EndpointRecord => ({ ...one, state: "deleting" });
     await context.store.transact((transaction) =>
       context.tables.endpoints.change(transaction, record.id, deleted),
@@ -183,8 +180,8 @@ export function deleteEndpoint(
 }
 
 /**
- * Completes the deletion of an endpoint whose interface is gone: calls the driver, deletes the record and releases the
- * addresses.
+ * Completes the deletion of an endpoint whose interface is gone: calls the driver, deletes the record and
+ * releases the addresses.
  */
 async function finishEndpoint(context: CnmContext, id: Id): Promise<void> {
   const record = context.tables.endpoints.get(id);
@@ -210,8 +207,8 @@ async function finishEndpoint(context: CnmContext, id: Id): Promise<void> {
 }
 
 /**
- * Discards an endpoint whose creation failed. `called` says whether the driver was called. If something cannot be
- * undone, the endpoint stays recorded as `deleting`, and a repair or the next start completes the deletion.
+ * Discards an endpoint whose creation failed. `called` is true if the driver was called. If the rollback
+ * fails, the endpoint stays in state `deleting` until a repair or the next startup finishes the job.
  */
 export async function discardEndpoint(
   context: CnmContext,
@@ -227,7 +224,7 @@ export async function discardEndpoint(
       await releaseAddresses(context, network, record.addresses);
       return;
     }
-    // If undoing a join failed too, the tables have its record.
+    // If a join rollback also failed, the in-memory record still has the join.
     const { join } = tables.endpoints.get(record.id) ?? record;
     const deleting: EndpointRecord = { ...record, join, state: "deleting" };
     tables.setEndpoint(deleting);
@@ -239,7 +236,7 @@ export async function discardEndpoint(
   await background.settled(owner);
 }
 
-/** Releases addresses. Continues after errors and then throws them. */
+/** Releases every address, even if some fail, then throws any errors. */
 export async function releaseAddresses(
   context: CnmContext,
   network: NetworkRecord,

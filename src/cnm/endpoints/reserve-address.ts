@@ -16,20 +16,24 @@ import { releaseAddresses } from "./remove-endpoint.ts";
 import { reservationKey, takeAddress, takeGateway } from "./take-address.ts";
 
 /**
- * An address that weft gives to no endpoint unless the endpoint names it. Such an endpoint ends the reservation. Reservations are not
- * recorded, so a restart ends them too.
+ * An address set aside for an endpoint that will request it explicitly, which consumes the reservation.
+ * Reservations are kept in memory and do not survive a restart.
  */
 export interface Reservation {
   readonly address: InterfaceAddress;
-  /** The MAC address for the endpoint, because an IPAM driver may have tied the address to it. Absent if the driver chooses one. */
+  /**
+   * The MAC address the endpoint must use, since IPAM may have tied the IP to it. Undefined if the network
+   * driver assigns MAC addresses.
+   */
   readonly macAddress: MacAddress | undefined;
-  /** Frees the address. Does nothing if the reservation has ended. */
+  /** Releases the address. A no-op if the reservation was already consumed or released. */
   release(): Promise<void>;
 }
 
 /**
- * Reserves the address `named`, or any address of the family that no other machine on the network's link has. Throws the errors of
- * {@link takeAddress}, ADDRESS_CONFLICT, and INVALID_IPAM_CONFIG if the IPAM driver gives no addresses.
+ * Reserves the `named` address, or else any address in the family that is unused on the network's link.
+ * Throws any error from {@link takeAddress}, ADDRESS_CONFLICT, or INVALID_IPAM_CONFIG if the IPAM driver does
+ * not assign addresses.
  */
 export async function reserveAddress(
   context: CnmContext,
@@ -60,14 +64,14 @@ export async function reserveAddress(
     async release() {
       if (reservations.get(key) !== reserved) return;
       reservations.delete(key);
-      // The addresses of a deleted network were freed with its subnets.
+      // A deleted network's addresses were released along with its subnets.
       if (context.tables.networks.get(network.id) !== undefined)
         await releaseAddresses(context, network, [reserved]);
     },
   };
 }
 
-/** Returns `taken`, or the next free address if another machine has it. Releases `taken` unless it returns it. */
+/** Returns `taken`, or the next free address on a conflict. `taken` is released unless returned. */
 async function unusedOnLink(
   context: CnmContext,
   network: NetworkRecord,

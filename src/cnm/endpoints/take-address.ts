@@ -20,9 +20,9 @@ import { type CnmContext, driverOf, ipamDriverOf } from "../context.ts";
 import { networkPlan } from "../plans.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 
-/** What decides which address an endpoint gets. */
+/** Constraints on an endpoint's address allocation. */
 export interface AddressWish {
-  /** The address that the user named. */
+  /** A static IP requested by the user. */
   readonly named?: IpAddress | undefined;
   /** See {@link EndpointOptions.avoidedAddresses}. */
   readonly avoidedAddresses?: readonly IpAddress[] | undefined;
@@ -31,10 +31,10 @@ export interface AddressWish {
 }
 
 /**
- * Takes an address of `family` for an endpoint. Without a named one, it comes from the first of the network's pools that
- * has a free one. Returns undefined if the IPAM driver assigns no addresses. Throws the errors of IPAM, ADDRESS_IN_USE
- * with the holder, INVALID_IPAM_CONFIG if no pool contains the named address, and NO_AVAILABLE_ADDRESSES if all pools
- * are full.
+ * Allocates an endpoint address in `family`: the requested one, or else one from the first pool with space.
+ * Returns undefined if the IPAM driver does not assign addresses. Throws IPAM errors, ADDRESS_IN_USE
+ * (identifying the owner), INVALID_IPAM_CONFIG if no pool contains the requested address, or
+ * NO_AVAILABLE_ADDRESSES if all pools are full.
  */
 export async function takeAddress(
   context: Pick<CnmContext, "ipamDrivers" | "tables">,
@@ -61,7 +61,7 @@ export async function takeAddress(
       if (named !== undefined && isWeftError(error, "ADDRESS_IN_USE"))
         throw inUse(context, network, named, error);
       if (named !== undefined || !isWeftError(error, "NO_AVAILABLE_ADDRESSES")) throw error;
-      // The built-in driver's addresses are all on this host. Another driver may know who has them.
+      // The built-in driver only allocates locally. Another driver's error may say who holds the addresses.
       if (network.ipamDriver !== "default") reasons.push(`: ${error.message}`);
     }
   }
@@ -82,7 +82,7 @@ export function reservationKey(network: Pick<NetworkRecord, "id">, address: IpAd
   return `${network.id} ${address}`;
 }
 
-/** Returns the named address if it is reserved, and ends the reservation. */
+/** Consumes and returns the reservation for the requested address, if there is one. */
 export function takeReserved(
   { reservations }: Pick<CnmContext, "reservations">,
   network: NetworkRecord,
@@ -95,7 +95,7 @@ export function takeReserved(
   return reserved;
 }
 
-/** Takes any address of a pool that is not in `avoided`. IPAM drivers cannot be asked for that, so it tries. */
+/** Allocates an address not in `avoided`. IPAM has no exclusion option, so this retries as needed. */
 async function takeAnyExcept(
   avoided: readonly IpAddress[],
   ipam: IpamDriver,
@@ -118,16 +118,16 @@ async function takeAnyExcept(
 }
 
 /**
- * Returns the named address if it is a gateway of the network that the host does not have itself. So a sandbox can be
- * the gateway. The address needs no lease, because the network has one. Returns undefined for other addresses, and if
- * another endpoint has the address.
+ * Lets a sandbox act as the network's gateway. Returns the requested address if it is a gateway address that
+ * neither the host nor another endpoint uses, and undefined otherwise. No lease is needed, because the
+ * network already holds one.
  */
 export function takeGateway(
   context: CnmContext,
   network: NetworkRecord,
   named: IpAddress | undefined,
 ): AddressRecord | undefined {
-  if (network.scope === "global") return undefined; // this host cannot know whether another one has given the address
+  if (network.scope === "global") return undefined; // another host may already have assigned the address
   const pool = network.pools.find((one) => named !== undefined && contains(one.pool, named));
   const gateways = [pool?.gateway, pool?.auxAddresses[defaultGatewayName[pool.family]]];
   const address = gateways.find((one) => one !== undefined && addressPart(one) === named);
@@ -139,10 +139,7 @@ export function takeGateway(
   return isFree ? { poolId: "", address } : undefined;
 }
 
-/**
- * Throws ADDRESS_IN_USE if another endpoint has become the gateway since {@link takeGateway} returned the address for
- * the new endpoint `endpoint`.
- */
+/** Throws ADDRESS_IN_USE if another endpoint took the gateway address after {@link takeGateway}. */
 export function refuseTakenGateway(
   context: CnmContext,
   network: NetworkRecord,
@@ -154,7 +151,7 @@ export function refuseTakenGateway(
     throw inUse(context, network, address);
 }
 
-/** Returns the endpoint of the network that has the address, even if the endpoint is being deleted. */
+/** Returns the endpoint that owns an address on the network, even if it is being deleted. */
 function holderOf(
   { tables }: Pick<CnmContext, "tables">,
   network: NetworkRecord,
@@ -166,7 +163,7 @@ function holderOf(
   });
 }
 
-/** Returns the error for an address that is in use. It names the holder, if it is known. */
+/** Builds an ADDRESS_IN_USE error that identifies the address's owner, if known. */
 export function inUse(
   context: Pick<CnmContext, "tables">,
   network: NetworkRecord,

@@ -10,21 +10,21 @@ import type {
 } from "../../kernel/index.ts";
 import { DurationCounter, type Durations } from "../operations.ts";
 
-/** Counters of the requests to the kernel. They never decrease. */
+/** Monotonic counters of kernel requests. */
 export interface KernelFigures {
-  /** Batches of changes. A batch counts as failed if the kernel refused any change in it. */
+  /** Change batches. A batch counts as failed if the kernel rejected any change in it. */
   readonly batches: Durations;
-  /** The changes in all batches. */
+  /** Total changes across all batches. */
   readonly changes: number;
-  /** The changes that the kernel refused. */
+  /** Changes rejected by the kernel. */
   readonly refused: number;
-  /** Readings of the kernel's objects. */
+  /** Reads of kernel state. */
   readonly readings: Durations;
-  /** Effects, such as announcements of addresses and deletions of conntrack entries. */
+  /** Side effects, such as address announcements and conntrack flushes. */
   readonly effects: number;
 }
 
-/** Counts the requests to another kernel. */
+/** Wraps a Kernel and counts the requests made to it. */
 export class CountedKernel implements Kernel {
   readonly #kernel: Kernel;
   readonly #clock: Pick<Clock, "monotonic">;

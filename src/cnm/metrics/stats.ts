@@ -5,40 +5,40 @@ import type { Durations, Verb } from "../operations.ts";
 import type { RepairCounters } from "../recovery/self-repair.ts";
 import type { CountedKernel, KernelFigures } from "./counted-kernel.ts";
 
-/** The metrics of a controller since it was opened. */
+/** Controller metrics since startup. */
 export interface ControllerStats {
-  /** The current number, including networks, endpoints and sandboxes that are being deleted. */
+  /** Current object counts, including networks, endpoints and sandboxes being deleted. */
   readonly networks: number;
   readonly endpoints: number;
   readonly sandboxes: number;
-  /** The operations that callers asked for. Operations that never ran are absent. */
+  /** Durations per operation type. Types that never ran are omitted. */
   readonly operations: Readonly<Partial<Record<Verb, Durations>>>;
-  /** The number of operations that are running. */
+  /** The number of operations in progress. */
   readonly running: number;
-  /** The number of deletions and other work that continues in the background. */
+  /** The number of background jobs in progress, such as deletions. */
   readonly background: number;
-  /** The requests of the reconciler to the kernel. */
+  /** Kernel requests made by the reconciler. */
   readonly kernel: KernelFigures;
   readonly repairs: RepairCounters;
   readonly ports: {
     /** The number of reserved host ports. */
     readonly published: number;
-    /** The number of published ports that other programs have taken. */
+    /** The number of published ports taken over by other processes. */
     readonly lost: number;
-    /** Absent if no port is proxied or the thread does not answer. */
+    /** Omitted if no port is proxied or the proxy thread is unresponsive. */
     readonly proxies?: ProxyStats;
   };
-  /** Absent if there is no resolver or its thread does not answer. */
+  /** Omitted if there is no resolver or its thread is unresponsive. */
   readonly dns?: DnsStats;
 }
 
-/** Returns the figures of the worker threads. */
+/** Callbacks that fetch statistics from the worker threads. */
 export interface ThreadStats {
   readonly dns?: () => Promise<DnsStats>;
   readonly proxies?: () => Promise<ProxyStats>;
 }
 
-/** Collects the metrics of this thread and asks the worker threads for theirs. */
+/** Collects metrics from the main thread and the worker threads. */
 export async function statsOf(
   context: CnmContext,
   threads: ThreadStats,
@@ -66,7 +66,7 @@ export async function statsOf(
   };
 }
 
-/** Returns undefined if a thread does not answer, so that the other figures are still reported. */
+/** Returns undefined if a thread is unresponsive, so that the other metrics are still reported. */
 function answerOf<T>(ask: (() => Promise<T>) | undefined): Promise<T | undefined> {
   return ask === undefined ? Promise.resolve(undefined) : ask().catch(() => undefined);
 }

@@ -3,12 +3,12 @@ import { holdTable, type Identity, type NftTableObject } from "../../kernel/inde
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 
 const type = "dns-redirect";
-/** Not the name of a table that the reconciler reads: it would take the table for a leftover. */
+/** Must differ from the reconciler's table names, or the reconciler would delete it as stale. */
 const tableName = "weft-resolver";
 
 /**
- * Returns the resolver's table as an object that ends with weft's process. While weft is down, queries then reach the resolver that
- * the container engine has at the same address.
+ * Ties the DNS redirect table to the lifetime of this process. While weft is down, queries then fall through
+ * to the container engine's resolver at the same address.
  */
 export function heldResolverTable(
   sandbox: Id,
@@ -18,14 +18,14 @@ export function heldResolverTable(
   return { kind: "held", type, id: sandbox, spec: table, within };
 }
 
-/** Returns the handler for the objects of {@link heldResolverTable}. */
+/** Returns the handler for {@link heldResolverTable} objects. */
 export function resolverTableHandler(): HeldHandler {
   const releases = new Map<string, () => Promise<void>>();
   return {
     type,
     rank: heldRanks.view,
     acquire: async ({ id, spec }) => {
-      const { netns, definition } = spec as NftTableObject; // only heldResolverTable makes this type
+      const { netns, definition } = spec as NftTableObject; // always built by heldResolverTable
       releases.set(id, holdTable(netns, { ...definition, table: tableName }));
     },
     release: async ({ id }) => {

@@ -3,7 +3,7 @@ import { type CnmContext, sandboxOwner } from "../context.ts";
 import { applySandbox } from "../plans.ts";
 import type { SandboxRecord } from "../records/records.ts";
 
-/** Records the host's current resolv.conf for all sandboxes. A start calls this before it computes any plan. */
+/** Stores the host's current resolv.conf in all sandbox records. Runs at startup, before planning. */
 export function recordHostResolvConf(context: CnmContext): void {
   for (const { sandbox, text } of outdated(context)) {
     const { id } = sandbox;
@@ -15,8 +15,8 @@ export function recordHostResolvConf(context: CnmContext): void {
 }
 
 /**
- * Updates all sandboxes to the host's current resolv.conf: their own resolv.conf and the servers that their resolver
- * asks. Only one update runs at a time. Failures are reported as events.
+ * Propagates the host's resolv.conf to every sandbox's resolv.conf and upstream DNS servers. Updates are
+ * serialized, and failures are reported as events.
  */
 export function applyHostResolvConf(context: CnmContext): Promise<void> {
   return context.locks.run("host resolv.conf", async () => {
@@ -44,7 +44,7 @@ function withText(sandbox: SandboxRecord, hostResolvConf: string): SandboxRecord
   return { ...sandbox, hostResolvConf };
 }
 
-/** Returns each sandbox whose record has an old text, with the new one. */
+/** Returns the sandboxes whose copy of the host's resolv.conf is stale, with the new contents. */
 function outdated({ tables, facts }: CnmContext) {
   const [onHost, elsewhere] = [facts.resolvConf({ hostNetns: true }), facts.resolvConf()];
   return [...tables.sandboxes.all()]

@@ -4,15 +4,15 @@ import type { HeldObject, OwnerId, Wanted } from "../../reconciler/index.ts";
 import type { CnmContext } from "../context.ts";
 import { type ListenerSpec, listenerType, type ViewSpec } from "./resolver.ts";
 
-/** The owner of the objects that all exposed networks need together. */
+/** Owner ID for the objects shared by all exposed networks. */
 export const hostResolverOwner: OwnerId = "host:exposed networks";
 
-/** The resolver serves the host like one more sandbox. */
-const host = "host" as Id; // the resolver only compares its keys
+/** The resolver treats the host as just another sandbox. */
+const host = "host" as Id; // resolver keys are opaque
 
 /**
- * Returns the objects by which the host's programs get the names of the exposed networks, or nothing if there is no such network. The
- * server has no upstream servers, so a query cannot go round between it and the host's own name server.
+ * Plans the DNS server that lets host processes resolve names on exposed networks. Empty if no network is
+ * exposed. The server has no upstreams, so queries cannot loop between it and the host's resolver.
  */
 export function hostResolverPlan({ tables }: CnmContext): readonly Wanted[] {
   const exposed = [...tables.networks.all()].filter((network) => network.exposed === true);
@@ -32,8 +32,9 @@ export function hostResolverPlan({ tables }: CnmContext): readonly Wanted[] {
 }
 
 /**
- * systemd-resolved takes a domain's server only for a link with a carrier and an address of global scope. A veth pair keeps its
- * carrier. A bridge without ports loses it when udev gives it a MAC address, and some kernels have no dummy links.
+ * systemd-resolved only uses a per-domain DNS server on a link that has carrier and a global-scope address.
+ * Use a veth pair, which keeps its carrier: a bridge without ports loses carrier when udev assigns its MAC
+ * address, and some kernels have no dummy driver.
  */
 function linkForResolved(): readonly KernelObject[] {
   const { name, peer, address } = resolverLink;

@@ -5,12 +5,12 @@ import { nftables } from "../../kernel/netlink/index.ts";
 
 const { accept, dnat, expressionClause, match, meta, payload, payloadBits, priorities, rules } = nftables;
 
-/** The tables by the resolver's port. Nearly all sandboxes have the same. */
+/** Table definitions cached by resolver port, which is the same for nearly all sandboxes. */
 const tables = new Map<number, NftTableObject["definition"]>();
 
 /**
- * Returns the sandbox's nftables table, which redirects queries to port 53 of 127.0.0.11 to the port on which the
- * resolver listens. If the resolver itself used port 53, a name server in the sandbox could not start.
+ * Returns the sandbox's nftables table that redirects 127.0.0.11:53 to the resolver's real port. Listening on
+ * port 53 directly would prevent a DNS server from starting in the sandbox.
  */
 export function resolverTable(netns: NetnsRef, port: number): NftTableObject {
   const definition = tables.get(port) ?? definitionFor(port);
@@ -21,14 +21,14 @@ export function resolverTable(netns: NetnsRef, port: number): NftTableObject {
 const dnsPort = 53;
 const isDns = match(meta("l4proto"), "==", ["tcp", "udp"]);
 const toResolver = match(payload("ip daddr"), "==", parseIpv4(resolverAddress));
-/** Not weft's own queries to the resolver that Docker has in its containers. */
+/** Excludes the queries that weft forwards to Docker's embedded DNS server. */
 const notOwn = match(payload("ip saddr"), "!=", parseIpv4(askingAddress));
 const fromOthers = match(payload("ip saddr"), "!=", parseIpv4(resolverAddress));
 const query = [toResolver, notOwn, isDns, match(payload("th dport"), "==", dnsPort)];
 
 /**
- * Like {@link resolverTable}, but with NAT. Newer kernels refuse rules that write into a packet if the network namespace
- * belongs to another user namespace than the host's.
+ * Like {@link resolverTable}, but uses NAT. Newer kernels reject payload-mangling rules in a network
+ * namespace owned by a non-initial user namespace.
  */
 export function resolverNatTable(netns: NetnsRef, port: number): NftTableObject {
   const chain = {
@@ -43,8 +43,9 @@ export function resolverNatTable(netns: NetnsRef, port: number): NftTableObject 
 }
 
 /**
- * The rules only replace ports. NAT would need conntrack, which would slow down every packet of the sandbox. If the sandbox
- * has rules of its own that need conntrack, it sees port 53 in both directions. That is why the chains have these priorities.
+ * Rewrites ports statelessly, because NAT needs conntrack, which would slow down all sandbox traffic. The
+ * chain priorities ensure that if the sandbox's own rules enable conntrack, it sees port 53 in both
+ * directions.
  */
 function definitionFor(port: number): NftTableObject["definition"] {
   const answer = [isDns, match(payload("th sport"), "==", port)];
@@ -64,9 +65,9 @@ function definitionFor(port: number): NftTableObject["definition"] {
       answer: {
         hook: { type: "filter", hook: "output", priority: priorities.raw, policy: "accept" },
         rules: rules("ip", [
-          [fromOthers, accept], // first, because every packet of the sandbox meets it
+          [fromOthers, accept], // first, since every outgoing packet hits this chain
           [...answer, ...writePort(0, dnsPort, { pseudoHeader: true }), accept],
-          // While weft is away, programs hear at once that nobody listens.
+          // Rewrite ICMP port unreachable errors too, so that clients fail fast while weft is down.
           [...error, ...writePort(quotedPort, dnsPort, { checksum: { type: "inet", offset: 2 } })],
         ]),
       },
@@ -74,12 +75,12 @@ function definitionFor(port: number): NftTableObject["definition"] {
   };
 }
 
-/** The type of an ICMP error about a closed port (RFC 792). */
+/** ICMP type Destination Unreachable, sent for closed ports (RFC 792). */
 const unreachable = 3;
-/** Where such an error has the port: after its own header (8 bytes), the IP header (20) and the source port (2). */
+/** Destination port offset in an ICMP error: ICMP header (8) + IP header (20) + source port (2). */
 const quotedPort = 30;
 
-/** Writes a port into the transport header, `offset` bytes after its beginning, and corrects the checksum. */
+/** Writes a port at byte `offset` of the transport header and updates the checksum. */
 function writePort(
   offset: number,
   port: number,

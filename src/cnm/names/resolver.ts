@@ -24,10 +24,10 @@ import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
 import { heldResolverTable } from "./held-resolver-table.ts";
 import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 
-/** The type of held objects for a resolver's sockets. */
+/** Held object type for a resolver's sockets. */
 export const listenerType = "dns-listener";
 
-/** The sockets of a sandbox's resolver, or of the host's. */
+/** The listening address of a sandbox's or the host's resolver. */
 export interface ListenerSpec {
   readonly sandbox: Id;
   readonly netns: NetnsRef;
@@ -35,12 +35,12 @@ export interface ListenerSpec {
   readonly port: number;
 }
 
-/** The names that a sandbox can resolve: those of its networks, in gateway order, and its own. */
+/** A sandbox's DNS view: its networks' names, in gateway order, plus its private aliases. */
 export interface ViewSpec extends ViewConfig {
   readonly sandbox: Id;
 }
 
-/** The servers to which a sandbox's resolver forwards names that its networks do not have. */
+/** The upstream DNS servers for names that aren't found on a sandbox's networks. */
 export interface ForwardingSpec {
   readonly sandbox: Id;
   /** The sandbox's network namespace. */
@@ -50,9 +50,9 @@ export interface ForwardingSpec {
   readonly search: readonly string[];
 }
 
-/** The names of an endpoint or a service in its network. */
+/** The DNS names of an endpoint or service on one network. */
 export interface NameSpec {
-  /** The owner of the names: an endpoint of another host, a service, or tasks of a service. Absent for an endpoint of this host. */
+  /** What the names refer to: a remote endpoint, a service or its tasks. Unset for a local endpoint. */
   readonly of?: "remote" | "service" | "tasks" | "peers";
   readonly stack?: string | undefined;
   readonly network: Id;
@@ -62,9 +62,8 @@ export interface NameSpec {
 }
 
 /**
- * Returns the sandbox's resolver and the rules that redirect queries to it. A sandbox without networks has them too, so
- * that joining and leaving a network changes no rules. `named` are the attachments to networks with name resolution, in
- * gateway order.
+ * Plans a sandbox's resolver and its redirect rules. They exist even with no networks, so joining or leaving
+ * a network never changes the rules. `named` lists the attachments to DNS-enabled networks, in gateway order.
  */
 export function resolverPlan(
   sandbox: SandboxRecord,
@@ -81,7 +80,7 @@ export function resolverPlan(
       ...named.flatMap(({ endpoint, network }) =>
         (endpoint.join?.links ?? []).map((link) => ({ ...link, network: network.id })),
       ),
-      // Programs with a resolver of their own, such as nginx, do not read /etc/hosts.
+      // Applications with their own resolver, such as nginx, do not read /etc/hosts.
       ...sandbox.extraHosts.map(({ name, address }) => ({ alias: name, address })),
     ],
     stacks: stacksOf(
@@ -95,7 +94,7 @@ export function resolverPlan(
     servers: upstreamServers(sandbox, attachments, netns),
     search: searchDomains(sandbox),
   };
-  const within = [netnsIdentityOf(netns)]; // the same for all, so that they are replaced together
+  const within = [netnsIdentityOf(netns)]; // shared, so that all objects are replaced together
   const table = sandbox.userNamespace === true ? resolverNatTable(netns, port) : resolverTable(netns, port);
   return [
     { kind: "held", type: listenerType, id, spec: listener, within },
@@ -106,8 +105,9 @@ export function resolverPlan(
 }
 
 /**
- * Returns the stacks to which a sandbox may belong, the most likely one first. A task's name begins with its stack's name and an
- * underscore. An engine tells the name only after the start, so the stacks of the sandbox's networks count too.
+ * Returns the stacks that a sandbox may belong to, most likely first. Task names start with `<stack>_`.
+ * Container engines only report the name after the container starts, so the stacks that own its networks are
+ * included too.
  */
 export function stacksOf(
   containerId: string,
@@ -115,16 +115,16 @@ export function stacksOf(
 ): readonly string[] {
   const byName = [...containerId.matchAll(/_/g)].map(({ index }) => containerId.slice(0, index)).reverse();
   const byNetwork = networks.flatMap(({ labels }) => labels[stackLabel] ?? []);
-  // The task shop_eu_api.1 may belong to shop or to shop_eu. Its networks tell which.
+  // Task shop_eu_api.1 could belong to stack shop or shop_eu. Use its networks to disambiguate.
   return [...new Set([...byName.filter((stack) => byNetwork.includes(stack)), ...byName, ...byNetwork])];
 }
 
 /**
- * Returns the servers that a sandbox's resolver asks. The user's servers are asked from the sandbox's namespace. The
- * host's servers are asked from the host's namespace, where its loopback addresses work too. A sandbox without access to
- * the outside does not use them, because DNS queries would give it such access; Docker does the same (moby:
- * daemon/libnetwork/resolver.go, SetForwardingPolicy). An engine's own resolver knows the user's servers and the engine's networks, so
- * it replaces all others.
+ * Returns a sandbox's upstream DNS servers. User-configured servers are queried from the sandbox's namespace.
+ * The host's servers are queried from the host's namespace, so loopback addresses work. As in Docker, a
+ * sandbox without external access cannot use the host's servers, since DNS would bypass its isolation (moby:
+ * daemon/libnetwork/resolver.go, SetForwardingPolicy). A container engine's embedded resolver already covers
+ * the user's servers and the engine's networks, so it replaces all others.
  */
 function upstreamServers(
   sandbox: SandboxRecord,
@@ -142,8 +142,8 @@ function upstreamServers(
 }
 
 /**
- * Returns the names by which others in the network find an endpoint: the container's name, the endpoint's name and
- * aliases, the short id, and the hostname without and with its domain.
+ * Returns an endpoint's DNS names: the container name, the endpoint name and aliases, the short ID, and the
+ * hostname with and without its domain.
  */
 export function namesOf(network: NetworkRecord, endpoint: EndpointRecord, sandbox: SandboxRecord): NameSpec {
   const names = [
@@ -162,19 +162,19 @@ export function namesOf(network: NetworkRecord, endpoint: EndpointRecord, sandbo
   };
 }
 
-/** Returns the held object by which sandboxes of this host find an endpoint by name. */
+/** Returns the held object that publishes DNS names to local sandboxes. */
 export function published(spec: NameSpec): HeldObject {
   return { kind: "held", type: "dns-name", id: keyOf(spec), spec, within: [] };
 }
 
-/** The type of held objects for the names that a sandbox may look up. */
+/** Held object type for a sandbox's DNS allowlist. */
 const nameRulesType = "dns-rules";
 
 interface NameRulesSpec extends NameRules {
   readonly sandbox: Id;
 }
 
-/** Returns the held object that keeps a sandbox's resolver to some names of the outside. */
+/** Returns the held object that restricts which external names a sandbox can resolve. */
 export function restricted(sandbox: Id, rules: NameRules): HeldObject {
   return {
     kind: "held",
@@ -185,20 +185,20 @@ export function restricted(sandbox: Id, rules: NameRules): HeldObject {
   };
 }
 
-/** Another host chooses the ids of its endpoints. So each sort of owner has keys of its own, and cannot replace the names of another. */
+/**
+ * Remote hosts choose their own endpoint IDs, so keys are namespaced by owner type to stop one type from
+ * overwriting another's names.
+ */
 function keyOf({ of, network, endpoint }: NameSpec): Id {
-  return of === undefined ? endpoint : (`${of} ${network} ${endpoint}` as Id); // the resolver only compares its keys
+  return of === undefined ? endpoint : (`${of} ${network} ${endpoint}` as Id); // resolver keys are opaque
 }
 
-/**
- * Opens the sockets of a sandbox's resolver in the sandbox's namespace. Throws KernelError, with EADDRINUSE if the port
- * is in use.
- */
+/** Opens the resolver's sockets inside the sandbox. Throws KernelError, such as EADDRINUSE. */
 export type OpenListener = (spec: ListenerSpec) => { readonly udpFd: number; readonly tcpFd: number };
 
 /**
- * Returns the handlers that pass listeners, networks, upstream servers and names to the resolver's worker thread.
- * `pathOf` returns the path of a namespace.
+ * Returns the handlers that pass listeners, networks, upstream servers and names to the resolver's worker
+ * thread. `pathOf` returns the path of a namespace.
  */
 export function nameHandlers(
   dns: RestartingResolver,
@@ -206,25 +206,25 @@ export function nameHandlers(
   pathOf: (netns: NetnsRef) => string,
 ): readonly HeldHandler[] {
   const forward = async ({ spec }: HeldObject) => {
-    const { sandbox, netns, servers, search } = spec as ForwardingSpec; // only resolverPlan makes this type
+    const { sandbox, netns, servers, search } = spec as ForwardingSpec; // always built by resolverPlan
     dns.forward(sandbox, {
       servers: servers.map((server) => ({ ...server, netns: pathOf(server.netns) })),
       ownNetns: pathOf(netns),
       search,
     });
   };
-  // The resolver replaces a former view or publication in one step, so `change` can do the same as `acquire`.
+  // The resolver replaces views and names atomically, so `change` is the same as `acquire`.
   const showView = async ({ spec }: HeldObject) => {
-    const { sandbox, ...config } = spec as ViewSpec; // only resolverPlan makes this type
-    dns.view(sandbox, config); // the worker applies messages in order, so the view precedes the names that are published next
+    const { sandbox, ...config } = spec as ViewSpec; // always built by resolverPlan
+    dns.view(sandbox, config); // messages are applied in order, so the view takes effect before any later names
   };
   const restrict = async ({ spec }: HeldObject) => {
-    const { sandbox, ...rules } = spec as NameRulesSpec; // only restricted() makes this type
+    const { sandbox, ...rules } = spec as NameRulesSpec; // always built by restricted()
     const servers = rules.servers?.map((server) => ({ ...server, netns: pathOf(server.netns) }));
-    dns.restrict(sandbox, { ...rules, servers }); // the worker applies messages in order, so the rules precede the sandbox's listener
+    dns.restrict(sandbox, { ...rules, servers }); // messages are applied in order, so the rules take effect before the listener starts
   };
   const publish = async ({ spec }: HeldObject) => {
-    const named = spec as NameSpec; // only published() makes this type
+    const named = spec as NameSpec; // always built by published()
     const { of, network, names, addresses, stack } = named;
     const isService = of !== undefined && of !== "remote";
     dns.publish(network, keyOf(named), { names, addresses, isService, stack });
@@ -234,10 +234,10 @@ export function nameHandlers(
     {
       type: listenerType,
       rank: heldRanks.listener,
-      // The sockets are open before the first wait. The worker can start to answer later.
+      // The sockets are opened before the first await, so the worker can start serving later.
       alongside: true,
       acquire: async ({ spec }) => {
-        const listener = spec as ListenerSpec; // only resolverPlan makes this type
+        const listener = spec as ListenerSpec; // always built by resolverPlan
         await dns.serve(listener.sandbox, () => openListener(listener));
       },
       release: async ({ spec }) => dns.stop((spec as ListenerSpec).sandbox), // as above
@@ -266,7 +266,7 @@ export function nameHandlers(
     {
       type: "dns-name",
       rank: heldRanks.name,
-      // The name is sent to the worker before the first wait. Many names can share the wait for the confirmation.
+      // The name is sent to the worker before the first await, so many names can share one acknowledgment.
       alongside: true,
       acquire: publish,
       change: publish,

@@ -5,12 +5,13 @@ import { findIpamDriver } from "../find-driver.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import type { NetworkOptions } from "./network-options.ts";
 
-/** The driver in the record of a configuration network. It is never called. */
+/** Placeholder driver for config-only networks. It is never called. */
 const noDriver = "null";
 
 /**
- * Creates a configuration network: a record of options, without any object on the host. The driver options are checked
- * when a network is created from it. Throws NETWORK_CONFIG, INVALID_IPAM_CONFIG, NETWORK_EXISTS, DRIVER_NOT_FOUND.
+ * Creates a config-only network, which stores options but creates nothing on the host. Driver options are
+ * validated later, when a network is created from it. Throws NETWORK_CONFIG, INVALID_IPAM_CONFIG,
+ * NETWORK_EXISTS or DRIVER_NOT_FOUND.
  */
 export async function createConfigNetwork(
   context: CnmContext,
@@ -67,8 +68,8 @@ function refuseOperatorFields({ internal, attachable, scope, configFrom }: Netwo
 }
 
 /**
- * Runs `make` with the options of the configuration network `configFrom`, which cannot be deleted meanwhile. Throws
- * NETWORK_NOT_FOUND, NETWORK_CONFIG.
+ * Calls `make` with the options of the `configFrom` network, which is locked against deletion for the
+ * duration. Throws NETWORK_NOT_FOUND or NETWORK_CONFIG.
  */
 export function withConfig<T>(
   context: CnmContext,
@@ -78,7 +79,7 @@ export function withConfig<T>(
   if (options.pools === undefined) refuseOwnSettings(options);
   const { id } = configNetwork(context, options.configFrom ?? "");
   return context.locks.run(networkOwner(id), () => {
-    const config = configNetwork(context, options.configFrom ?? ""); // read again, now that the lock is held
+    const config = configNetwork(context, options.configFrom ?? ""); // reread under the lock
     if (options.pools !== undefined) {
       refuseOtherSubnets(config, options.pools);
       return make({
@@ -103,7 +104,10 @@ export function withConfig<T>(
   });
 }
 
-/** A cluster's network has the same addresses on all nodes. A configuration with others is most likely for another segment. */
+/**
+ * A cluster network has the same subnets on every node. A config-only network with different subnets was most
+ * likely meant for another network segment.
+ */
 function refuseOtherSubnets(
   { name, ipv4, ipv6, subnets = [] }: NetworkRecord,
   pools: readonly AllocatedPool[],
@@ -127,7 +131,7 @@ function configNetwork({ tables }: CnmContext, name: string): NetworkRecord {
   try {
     network = tables.findNetwork(name);
   } catch {
-    // The error below names the configuration network.
+    // Fall through to the more specific error below.
   }
   if (network?.configOnly === true) return network;
   throw new WeftError("NETWORK_NOT_FOUND", `configuration network ${JSON.stringify(name)} does not exist`);

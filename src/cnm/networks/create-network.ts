@@ -35,9 +35,9 @@ import { type NetworkOptions, scopeOf } from "./network-options.ts";
 export type OwnNetwork = Pick<NetworkRecord, "predefined" | "settings">;
 
 /**
- * Creates a network: checks the options, allocates subnets, writes the record and changes the host. Throws
- * INVALID_NAME, INVALID_OPTION, INVALID_IPAM_CONFIG, DRIVER_NOT_FOUND, NETWORK_EXISTS, NETWORK_PREDEFINED,
- * POOL_OVERLAP, and errors of the driver and the kernel; then nothing of the network remains.
+ * Creates a network: validates the options, allocates subnets, writes the record and configures the host.
+ * Rolls back on failure. Throws INVALID_NAME, INVALID_OPTION, INVALID_IPAM_CONFIG, DRIVER_NOT_FOUND,
+ * NETWORK_EXISTS, NETWORK_PREDEFINED, POOL_OVERLAP, or a driver or kernel error.
  */
 export async function createNetwork(
   context: CnmContext,
@@ -56,7 +56,7 @@ export async function createNetwork(
   return withConfig(context, options, (complete) => makeNetwork(context, driverName, name, complete));
 }
 
-/** Like {@link createNetwork}, for a name that is already checked. Also creates the predefined networks. */
+/** Like {@link createNetwork}, but skips name validation. Also used for predefined networks. */
 export async function makeNetwork(
   context: CnmContext,
   driverName: string,
@@ -87,8 +87,8 @@ export async function makeNetwork(
 }
 
 /**
- * Throws NETWORK_PREDEFINED for the names of predefined networks, once those exist, and INVALID_OPTION for the option
- * that only the network `bridge` can have.
+ * Throws NETWORK_PREDEFINED for a reserved name once the predefined networks exist, and INVALID_OPTION for
+ * the option reserved for the default `bridge` network.
  */
 function refusePredefined({ tables }: CnmContext, name: string, { options = {} }: NetworkOptions): void {
   if (["bridge", "default", "host", "none"].includes(name) && tables.predefined("host") !== undefined) {
@@ -162,8 +162,9 @@ async function build(
 }
 
 /**
- * Calls the driver's createNetwork and returns the record with its answer. Native drivers are called one at a time,
- * because each call checks the networks that exist. So two networks that exclude each other never both succeed.
+ * Calls the driver's createNetwork and returns the record with the result. Calls to built-in drivers are
+ * serialized because each one checks the existing networks, so two conflicting networks can never both be
+ * created.
  */
 function callCreateNetwork(
   context: CnmContext,
@@ -189,11 +190,11 @@ function callCreateNetwork(
     return answered;
   };
   if (driver.capabilities.imperative) return ask();
-  // One lock for all native drivers, because networks of different drivers can use the same host link.
+  // All built-in drivers share one lock, because their networks can use the same host link.
   return allocateOrWait(context, () => context.locks.run(nativeDriversLock, ask));
 }
 
-/** Whether networks of two drivers must not conflict: the host forwards the traffic of both, by the same rules. */
+/** Whether two drivers' networks can conflict, because they share the host's forwarding rules. */
 function shareHost(driver: Driver, other: Driver): boolean {
   return driver === other || (driver.capabilities.forwards === true && other.capabilities.forwards === true);
 }
@@ -232,7 +233,10 @@ async function allocate(
   );
 }
 
-/** Returns what the host and its sandboxes could no longer reach if a network had it. In a cluster, that includes the nodes and their networks. */
+/**
+ * Returns the prefixes that a new subnet must avoid so that they stay reachable from the host and its
+ * sandboxes. In a cluster, this includes node addresses and cluster networks.
+ */
 function prefixesOfHost({ facts, tables, otherMachines }: CnmContext): UsedPrefixes {
   const named = [...tables.sandboxes.all()].flatMap(namedMachines);
   const { taken, routed } = usedPrefixes(facts, [...otherMachines(), ...named]);
@@ -240,17 +244,17 @@ function prefixesOfHost({ facts, tables, otherMachines }: CnmContext): UsedPrefi
   return { taken: [...taken, ...ofCluster.flatMap(({ pools }) => pools.map(({ pool }) => pool))], routed };
 }
 
-/** What {@link freeSubnet} looks for. */
+/** Search criteria for {@link freeSubnet}. */
 export interface SubnetSearch {
-  /** The subnet may not overlap these. */
+  /** Prefixes that the subnet must not overlap. */
   readonly except: readonly Prefix[];
-  /** Any subnet of a size, such as 0.0.0.0/24. Default: the size that the pools have. */
+  /** The subnet size as a wildcard prefix, such as 0.0.0.0/24. Default: the pool's configured size. */
   readonly pool?: Prefix;
-  /** Whether the subnet may be a part of a broad route of the host, if nothing else is free. */
+  /** Whether the subnet may fall within a broad host route if nothing else is free. */
   readonly mayShareRoute: boolean;
 }
 
-/** Returns the subnet that the built-in IPAM driver would give next. Throws POOLS_EXHAUSTED. */
+/** Returns the subnet that the built-in IPAM driver would allocate next. Throws POOLS_EXHAUSTED. */
 export async function freeSubnet(
   context: CnmContext,
   family: Family,
@@ -281,8 +285,8 @@ function commit({ store, tables }: CnmContext, network: NetworkRecord): Promise<
 }
 
 /**
- * Removes a network that could not be created. Failures are reported as events, because the caller gets the error of
- * the creation. A repair or the next start then tries again.
+ * Rolls back a failed network creation. The caller gets the original error, so rollback failures are reported
+ * as events and retried on the next repair or startup.
  */
 async function undoCreation(
   context: CnmContext,
@@ -299,8 +303,7 @@ async function undoCreation(
       tables.networks.set(deleting);
       await store.transact((transaction) => tables.networks.put(transaction, deleting));
     }
-    // Some of its objects are still in the kernel, so its subnets stay allocated. A repair or the next start removes
-    // the objects.
+    // Keep the subnets allocated while objects remain in the kernel. A repair or restart removes them.
     if (leavesObjectsInKernel(cause)) throw cause;
     if (recorded || !driver.capabilities.imperative) await finishDeletion(context, deleting, recorded);
     else await releaseNetwork(ipamDriverOf(context, network.ipamDriver), network.pools);

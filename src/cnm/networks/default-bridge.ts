@@ -14,36 +14,35 @@ import type { BridgeSettings } from "../records/records.ts";
 import type { NetworkOptions } from "./network-options.ts";
 
 /**
- * The settings of the network `bridge`. They have the same names as in Docker's daemon.json
+ * Settings for the default `bridge` network. The names match Docker's daemon.json
  * (https://docs.docker.com/reference/cli/dockerd/#daemon-configuration-file).
  */
 export interface DefaultBridge {
   /** The name of the bridge interface. Default: weft0. */
   readonly bridge?: string;
-  /** The bridge's addresses with their prefix lengths, such as 10.5.0.1/24. */
+  /** The bridge's addresses in CIDR notation, such as 10.5.0.1/24. */
   readonly bip?: string;
   readonly bip6?: string;
-  /** The range from which sandboxes get their addresses. Without `bip` or `bip6` it is the whole subnet. */
+  /** The range to allocate sandbox addresses from. Also sets the subnet if `bip` or `bip6` is unset. */
   readonly "fixed-cidr"?: string;
   readonly "fixed-cidr-v6"?: string;
-  /** The default gateways of the sandboxes. Default: the bridge. */
+  /** Default gateways for sandboxes. Default: the bridge's addresses. */
   readonly "default-gateway"?: string;
   readonly "default-gateway-v6"?: string;
-  /** Whether the network has IPv6. Default: false. */
+  /** Enables IPv6. Default: false. */
   readonly ipv6?: boolean;
-  /** In bytes. Default: the kernel's. */
+  /** MTU in bytes. Default: the kernel default. */
   readonly mtu?: number;
-  /** The host's address on which ports are published. Default: all addresses. */
+  /** The host address to bind published ports to. Default: all addresses. */
   readonly ip?: string;
   /** Whether sandboxes can reach each other. Default: true. */
   readonly icc?: boolean;
-  /** Whether traffic that leaves the host gets the host's source address. Default: true. */
+  /** Whether to masquerade outbound traffic behind the host's address. Default: true. */
   readonly "ip-masq"?: boolean;
 }
 
 const defaultInterface = "weft0";
 
-/** The default values of the settings that have one. */
 const defaults: BridgeSettings = {
   bridge: defaultInterface,
   ipv6: false,
@@ -52,9 +51,7 @@ const defaults: BridgeSettings = {
   "ip-masq": true,
 };
 
-/**
- * Returns the settings that differ from their defaults, in a fixed order, so that equal bridges have equal settings.
- */
+/** Normalizes settings for comparison by dropping defaults and sorting the keys. */
 export function settingsOf(bridge: DefaultBridge): BridgeSettings {
   const given = Object.entries(bridge).filter(
     ([name, value]) => value !== undefined && value !== defaults[name],
@@ -62,7 +59,7 @@ export function settingsOf(bridge: DefaultBridge): BridgeSettings {
   return Object.fromEntries(given.sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** Returns the changed settings as text, such as `mtu (1400, was 1500)`. */
+/** Describes each changed setting, such as `mtu (1400, was 1500)`. */
 export function changedSettings(former: BridgeSettings, wanted: BridgeSettings): readonly string[] {
   const shown = (settings: BridgeSettings, name: string) => {
     const value = settings[name] ?? defaults[name] ?? 0;
@@ -74,7 +71,7 @@ export function changedSettings(former: BridgeSettings, wanted: BridgeSettings):
     .map((name) => `${name} (${shown(wanted, name)}, was ${shown(former, name)})`);
 }
 
-/** Returns the options of the network `bridge`. Throws INVALID_OPTION, naming the setting. */
+/** Converts bridge settings to network options. Throws INVALID_OPTION for an invalid setting. */
 export function defaultBridgeOptions(bridge: DefaultBridge): NetworkOptions {
   const { ipv6 = false, mtu = 0, icc = true, ip } = bridge;
   const options: Record<string, string> = {
@@ -105,7 +102,7 @@ const examples = {
   6: { address: "fd05::1/64", range: "fd05::/64", gateway: "fd05::1" },
 } as const;
 
-/** Returns the configuration of a family's subnet, or undefined to let IPAM choose it. */
+/** Returns the subnet config for one address family, or undefined to let IPAM choose. */
 function subnetOf(bridge: DefaultBridge, family: Family): SubnetConfig | undefined {
   const names = settingNames[family];
   const setting = <T extends string>(which: "address" | "range" | "gateway", parse: (text: string) => T) =>

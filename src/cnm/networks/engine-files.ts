@@ -4,11 +4,11 @@ import { WeftError } from "../../core/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
-/** The folders in which container engines look for networks. weft writes no files into a folder that is not given. */
+/** Directories where container engines look for network configs. Unset ones are skipped. */
 export interface EngineFolders {
-  /** The folder of engines that use CNI. */
+  /** The CNI config directory. */
   readonly cni?: string | undefined;
-  /** The folder of Podman 5, which uses netavark. */
+  /** The netavark config directory, used by Podman 5. */
   readonly netavark?: string | undefined;
 }
 
@@ -19,10 +19,10 @@ interface EngineFile {
   readonly content: object;
 }
 
-/** What engines may pass to weft (https://www.cni.dev/docs/conventions/). */
+/** The CNI capabilities that weft supports (https://www.cni.dev/docs/conventions/). */
 const capabilities = { portMappings: true, aliases: true, ips: true, mac: true, dns: true };
 
-/** Returns the held objects for the files by which container engines know a network. */
+/** Returns held objects for the config files that make a network visible to container engines. */
 export function engineFiles(
   { cni, netavark }: EngineFolders,
   { id, name, created, internal, ipv6 }: NetworkRecord,
@@ -35,7 +35,7 @@ export function engineFiles(
     });
   if (netavark !== undefined)
     files.push({
-      path: join(netavark, `${name}.json`), // Podman refuses any other file name
+      path: join(netavark, `${name}.json`), // Podman requires this file name
       content: {
         name,
         id,
@@ -44,36 +44,36 @@ export function engineFiles(
         ipv6_enabled: ipv6,
         internal,
         dns_enabled: false, // weft has its own resolver
-        ipam_options: { driver: "none" }, // else Podman chooses addresses, on each host alone
+        ipam_options: { driver: "none" }, // or Podman would allocate addresses per host
       },
     });
   return files.map((spec) => ({ kind: "held", type: engineFileType, id: spec.path, spec, within: [] }));
 }
 
-/** Writes the files, and removes them with their networks and when the controller closes. */
+/** Writes engine config files, and removes them on network deletion or controller shutdown. */
 export const engineFileHandler: HeldHandler = {
   type: engineFileType,
   rank: heldRanks.name,
   acquire: async ({ spec }) => {
-    const { path, content } = spec as EngineFile; // only engineFiles makes this type
+    const { path, content } = spec as EngineFile; // always built by engineFiles
     if (await isForeign(path))
       throw new WeftError(
         "FILE_EXISTS",
         `${path} describes a network of another driver: choose another name, or remove that network first`,
       );
     await mkdir(join(path, ".."), { recursive: true });
-    // Engines read the folder at any time, but only files that end in .conflist or .json.
+    // Write atomically: engines may scan the directory at any time, but only read .conflist and .json.
     await writeFile(`${path}.new`, `${JSON.stringify(content, null, 2)}\n`);
     await rename(`${path}.new`, path);
   },
   release: async ({ spec }) => {
-    const { path } = spec as EngineFile; // only engineFiles makes this type
+    const { path } = spec as EngineFile; // always built by engineFiles
     if (!(await isForeign(path))) await rm(path, { force: true });
   },
 };
 
-/** Returns true if a file exists that is about a network of another driver than weft. */
+/** Whether the file exists and defines a network for a driver other than weft. */
 async function isForeign(path: string): Promise<boolean> {
-  const text = await readFile(path, "utf8").catch(() => undefined); // missing; other errors recur at the write
+  const text = await readFile(path, "utf8").catch(() => undefined); // missing; other errors surface on write
   return text !== undefined && !/: *"weft(-cni)?"/.test(text);
 }

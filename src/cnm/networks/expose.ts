@@ -1,4 +1,4 @@
-// An exposed network gives its names and VIPs to the host's own programs.
+// Exposing a network makes its DNS names and VIPs available to processes on the host.
 
 import { addressPart, familyOf, hostResolver, type Id, WeftError, weftDomain } from "../../core/index.ts";
 import { nameKey } from "../../dns/index.ts";
@@ -18,12 +18,12 @@ export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
     const network = networkOf(context, id);
     refuseUnreachable(context, network);
     refuseUnfitName(network);
-    // A host has an overlay's bridge, and hears of the other hosts' endpoints, only while it is on the network.
+    // The host must join an overlay network to get its bridge and learn about remote endpoints.
     if (driverOf(context, network.driver).cluster !== undefined) await enterMesh(context, id);
     try {
       await locks.run(networkOwner(id), () => recordAndApply(context, networkOf(context, id)));
     } catch (error) {
-      await leaveUnneededMesh(context, id).catch(() => {}); // the next change of the services leaves it
+      await leaveUnneededMesh(context, id).catch(() => {}); // retried on the next service update
       throw isPortTaken(error) ? portTaken(error) : error;
     }
   });
@@ -66,13 +66,13 @@ async function recordAndApply(context: CnmContext, former: NetworkRecord): Promi
     await reconciler.change(new Map(exposurePlans(context, id)));
   } catch (error) {
     tables.networks.set(former);
-    store.transactLater((transaction) => tables.networks.save(transaction, id)); // a full disk may be the reason
-    await takeDown(context, new Map(exposurePlans(context, id))); // another change may have planned with the record meanwhile
+    store.transactLater((transaction) => tables.networks.save(transaction, id)); // deferred: the disk may be full
+    await takeDown(context, new Map(exposurePlans(context, id))); // a concurrent change may have used the exposed record
     throw error;
   }
 }
 
-/** Names would be of no use if the host could not reach their addresses. */
+/** Rejects networks that the host cannot reach, since resolving their names would be useless. */
 function refuseUnreachable(context: CnmContext, network: NetworkRecord): void {
   const obstacle = obstacleOf(context, network);
   if (obstacle !== undefined)

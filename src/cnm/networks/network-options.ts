@@ -3,32 +3,26 @@ import type { Driver } from "../../drivers/index.ts";
 import type { AllocatedPool, SubnetConfig } from "../../ipam/index.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
-/** The options of a new network. */
+/** Options for creating a network. */
 export interface NetworkOptions {
-  /** The id of a network that other hosts have too. Default: a new id. */
+  /** The network ID, for a network shared with other hosts. Default: a new ID. */
   readonly id?: Id;
-  /** The pools that a cluster's managers have allocated. The network then has the scope `global`, whatever its driver is. */
+  /** Pools allocated by the cluster's managers. If set, the scope is `global` regardless of driver. */
   readonly pools?: readonly AllocatedPool[];
-  /** Driver options by their full names, such as `com.docker.network.bridge.name`. */
+  /** Driver options keyed by full name, such as `com.docker.network.bridge.name`. */
   readonly options?: Readonly<Record<string, string>>;
   readonly labels?: Readonly<Record<string, string>>;
   /** Whether endpoints get IPv4 addresses. Default: true. */
   readonly ipv4?: boolean;
   /** Whether endpoints get IPv6 addresses. Default: false. */
   readonly ipv6?: boolean;
-  /** Whether to isolate the network from the outside. Default: false. */
+  /** Blocks external access to and from the network. Default: false. */
   readonly internal?: boolean;
-  /** Whether containers that belong to no service may join the network, in a cluster. Default: false. */
+  /** Whether standalone containers may join this cluster network. Default: false. */
   readonly attachable?: boolean;
-  /**
-   * Whether to create a configuration network: options for other networks, without any object on the host. Default:
-   * false.
-   */
+  /** Creates a config-only network, which just stores options for other networks. Default: false. */
   readonly configOnly?: boolean;
-  /**
-   * The name or id of a configuration network. The new network takes its options from there and can have none of its
-   * own.
-   */
+  /** Name or ID of a config-only network to inherit options from. They cannot be overridden. */
   readonly configFrom?: string;
   /** `local` or `global`. Default: the driver's scope. */
   readonly scope?: string;
@@ -36,16 +30,16 @@ export interface NetworkOptions {
     /** The name of the IPAM driver. Default: `default`. */
     readonly driver?: string;
     readonly options?: Readonly<Record<string, string>>;
-    /** At most one subnet per family. For a family without one, IPAM chooses a free subnet. */
+    /** At most one subnet per address family. If omitted for a family, IPAM picks a free subnet. */
     readonly subnets?: readonly SubnetConfig[];
   };
   readonly signal?: AbortSignal;
 }
 
 /**
- * Checks the requested scope and returns the network's scope. Throws NETWORK_SCOPE if the driver does not support it,
- * and INVALID_OPTION if it is not a scope. The first message is Docker's (moby: daemon/libnetwork/controller.go,
- * NewNetwork).
+ * Validates the requested scope and returns the effective one. Throws NETWORK_SCOPE if the driver does not
+ * support it, or INVALID_OPTION if it is unknown. The downgrade error matches Docker's (moby:
+ * daemon/libnetwork/controller.go, NewNetwork).
  */
 export function scopeOf(
   { name, capabilities }: Pick<Driver, "name" | "capabilities">,

@@ -29,16 +29,13 @@ import { exposeNetwork, exposurePlans, keepHostResolver, unexposeNetwork } from 
 export interface NetworkStatus {
   /** The name of the network's interface on the host, such as its bridge. */
   readonly interfaceName: string | undefined;
-  /** The host link that the network is built on, as it was last read. Undefined if there is none. */
+  /** The last known state of the network's parent interface, if it has one. */
   readonly parent: ParentAnswer | undefined;
-  /** How many addresses are used and free, for pools of the built-in IPAM driver. */
+  /** Used and free address counts, for pools managed by the built-in IPAM driver. */
   readonly pools: readonly (PoolStatus & { readonly pool: Prefix })[];
 }
 
-/**
- * A handle for a network. It reads the current record at each call. All methods throw NETWORK_NOT_FOUND once the
- * network is deleted.
- */
+/** A handle to a network. Methods read current state and throw NETWORK_NOT_FOUND after deletion. */
 export class Network {
   readonly id: Id;
   readonly name: string;
@@ -52,7 +49,7 @@ export class Network {
     this.driver = driver;
   }
 
-  /** Returns the network's record: the user's options and what was allocated. */
+  /** Returns the stored record: user options and allocated resources. */
   info(): NetworkRecord {
     return networkOf(this.#context, this.id);
   }
@@ -73,27 +70,27 @@ export class Network {
     };
   }
 
-  /** Returns the host link that connects the network to a physical network, or undefined if there is none. */
+  /** Returns the host link that connects this network to a physical network, if any. */
   underlay(): Underlay | undefined {
     const record = this.info();
     if (record.configOnly) return undefined;
     return driverOf(this.#context, record.driver).underlay?.of(driverNetwork(record));
   }
 
-  /** Returns how weft publishes ports on the network, or undefined if it publishes none there. */
+  /** Returns the network's port publishing settings, or undefined if weft can't publish ports on it. */
   publishing(): Publishing | undefined {
     const record = this.info();
     return driverOf(this.#context, record.driver).ports?.publishing(driverNetwork(record));
   }
 
-  /** Whether the network can publish ports of its sandboxes. A plugin is told about them, and may do it itself. */
+  /** Whether ports can be published on this network. True for plugins, which may do it themselves. */
   get publishesPorts(): boolean {
     if (driverOf(this.#context, this.driver).capabilities.imperative) return true;
     const publishing = this.publishing();
     return publishing !== undefined && Object.values(publishing.mode).some((mode) => mode !== "none");
   }
 
-  /** Whether a sandbox is connected to the network. */
+  /** Whether any sandbox is connected to the network. */
   get joined(): boolean {
     return this.endpoints().some(({ id }) => {
       const join = this.#context.tables.endpoints.get(id)?.join;
@@ -102,8 +99,9 @@ export class Network {
   }
 
   /**
-   * Creates an endpoint and allocates its addresses. It gets an interface when it joins a sandbox. Throws INVALID_NAME,
-   * INVALID_OPTION, ENDPOINT_EXISTS, ADDRESS_IN_USE, NO_AVAILABLE_ADDRESSES, and other errors of IPAM and the driver.
+   * Creates an endpoint and allocates its addresses. It gets an interface when it joins a sandbox. Throws
+   * INVALID_NAME, INVALID_OPTION, ENDPOINT_EXISTS, ADDRESS_IN_USE, NO_AVAILABLE_ADDRESSES, or another IPAM or
+   * driver error.
    */
   async createEndpoint(name: string, options: EndpointOptions = {}): Promise<Endpoint> {
     const { operations } = this.#context;
@@ -115,14 +113,14 @@ export class Network {
   }
 
   /**
-   * Reserves an address for an endpoint that will name it: `named`, or any address of the family. Throws ADDRESS_IN_USE,
-   * NO_AVAILABLE_ADDRESSES, and other errors of IPAM.
+   * Reserves the `named` address, or any address in the family, for an endpoint to claim later. Throws
+   * ADDRESS_IN_USE, NO_AVAILABLE_ADDRESSES, or another IPAM error.
    */
   reserveAddress(family: Family, named?: IpAddress): Promise<Reservation> {
     return this.#context.operations.run(() => reserveAddress(this.#context, this.id, family, named));
   }
 
-  /** Returns the endpoint with this name, id or unique id prefix. Throws ENDPOINT_NOT_FOUND, AMBIGUOUS_ID. */
+  /** Finds an endpoint by name, ID or unique ID prefix. Throws ENDPOINT_NOT_FOUND or AMBIGUOUS_ID. */
   endpoint(nameOrId: string): Endpoint {
     return new Endpoint(this.#context, this.#context.tables.findEndpoint(this.info(), nameOrId));
   }
@@ -137,34 +135,35 @@ export class Network {
   }
 
   /**
-   * Gives the host's own programs the network's VIPs, and answers NAME.NETWORK.weft.internal for them at 127.0.0.77, port 153. It
-   * lasts until {@link unexpose} or the network's end. Throws NETWORK_UNREACHABLE, INVALID_NAME, PORT_IN_USE, and for an overlay
-   * the errors of its first endpoint on this host; then nothing has changed.
+   * Makes the network's VIPs reachable from host processes and serves DNS for NAME.NETWORK.weft.internal on
+   * 127.0.0.77:153, until {@link unexpose} is called or the network is deleted. Rolls back on failure. Throws
+   * NETWORK_UNREACHABLE, INVALID_NAME, PORT_IN_USE or, for an overlay, any error from joining this host to
+   * it.
    */
   expose(): Promise<void> {
     return this.#context.operations.run(() => exposeNetwork(this.#context, this.id));
   }
 
-  /** Takes the port for the names of exposed networks, if another program had it at the start. Throws PORT_IN_USE. */
+  /** Rebinds the host resolver's port if another process held it at startup. Throws PORT_IN_USE. */
   keepExposed(): Promise<void> {
     return this.#context.operations.run(() => keepHostResolver(this.#context));
   }
 
-  /** Undoes {@link expose}. It is no error if the network is not exposed. */
+  /** Undoes {@link expose}. A no-op if the network is not exposed. */
   unexpose(): Promise<void> {
     return this.#context.operations.run(() => unexposeNetwork(this.#context, this.id));
   }
 
   /**
-   * Deletes the network. Its interfaces disappear and its subnets become free in the background;
-   * `Controller.idle()` waits for that. Throws NETWORK_HAS_ENDPOINTS, NETWORK_PREDEFINED.
+   * Deletes the network. Its interfaces and subnets are released in the background; use `Controller.idle()`
+   * to wait for that. Throws NETWORK_HAS_ENDPOINTS or NETWORK_PREDEFINED.
    */
   async delete(): Promise<void> {
     await this.#context.operations.run(() => deleteNetwork(this.#context, this), "network delete");
   }
 }
 
-/** Plans all networks again, with their files for container engines in other folders. Throws FILE_EXISTS; then nothing has changed. */
+/** Moves every network's engine config files to new directories. Rolls back on FILE_EXISTS. */
 export async function moveEngineFiles(context: CnmContext, folders: EngineFolders): Promise<void> {
   const former = context.engineFolders;
   context.engineFolders = folders;
@@ -182,10 +181,9 @@ export async function moveEngineFiles(context: CnmContext, folders: EngineFolder
 }
 
 /**
- * Deletes a network. When this resolves, users no longer see the network; its kernel objects are removed in the
- * background, and then its subnets are free. Once the deletion is recorded it always completes, if necessary at the
- * next start. Throws NETWORK_NOT_FOUND, NETWORK_HAS_ENDPOINTS, and NETWORK_PREDEFINED for a predefined network unless
- * `allowPredefined` is set.
+ * Deletes a network. Resolves once the network is no longer visible; its kernel objects and then its subnets
+ * are released in the background. A committed deletion always completes, at the next startup if necessary.
+ * Throws NETWORK_NOT_FOUND, NETWORK_HAS_ENDPOINTS, or NETWORK_PREDEFINED unless `allowPredefined` is set.
  */
 export function deleteNetwork(
   context: CnmContext,
@@ -237,7 +235,7 @@ function refuseWhileUsed(context: CnmContext, network: NetworkRecord): void {
   throw new WeftError("NETWORK_HAS_ENDPOINTS", `network ${network.name} has active endpoints (${list})`);
 }
 
-/** Deletes a configuration network. The caller holds its lock. Throws NETWORK_CONFIG if a network uses it. */
+/** Deletes a config-only network. The caller must hold its lock. Throws NETWORK_CONFIG if in use. */
 async function eraseConfigNetwork({ store, tables }: CnmContext, network: NetworkRecord): Promise<void> {
   const { id, name } = network;
   const users = [...tables.networks.all()].filter(
@@ -252,10 +250,7 @@ async function eraseConfigNetwork({ store, tables }: CnmContext, network: Networ
   tables.freeNetworkName(name);
 }
 
-/**
- * Completes the deletion of a network in the background, once `removed` resolves. `removed` resolves when the network's
- * objects are gone from the kernel.
- */
+/** Finishes a network deletion in the background, once `removed` signals that the kernel is clean. */
 export function finishNetworkLater(context: CnmContext, id: Id, removed: Promise<void>): void {
   context.background.start(networkOwner(id), async () => {
     await removed;
@@ -265,8 +260,9 @@ export function finishNetworkLater(context: CnmContext, id: Id, removed: Promise
 }
 
 /**
- * Deletes a network's record and releases its subnets. The network's objects must be gone from the kernel. Throws
- * NETWORK_HAS_ENDPOINTS if the deletion of an endpoint failed. Without `isRecorded`, it needs no room on the disk.
+ * Deletes a network's record and releases its subnets. Its kernel objects must already be gone. Throws
+ * NETWORK_HAS_ENDPOINTS if an endpoint could not be deleted. If `isRecorded` is false, nothing is written, so
+ * this works on a full disk.
  */
 export async function finishDeletion(
   context: CnmContext,

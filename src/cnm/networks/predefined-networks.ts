@@ -7,19 +7,18 @@ import { changedSettings, type DefaultBridge, defaultBridgeOptions, settingsOf }
 import { deleteNetwork } from "./network.ts";
 import type { NetworkOptions } from "./network-options.ts";
 
-/** The settings of the predefined networks. */
 export interface PredefinedNetworks {
-  /** The settings of the network `bridge`, or `none` for no such network. */
+  /** Settings for the default `bridge` network, or `none` to disable it. */
   readonly bridge: DefaultBridge | "none";
 }
 
-/** The lock that {@link ensurePredefined} holds. */
+/** Serializes calls to {@link ensurePredefined}. */
 const predefinedLock = "predefined";
 
 /**
- * Creates the networks `host`, `none` and `bridge` if they are missing. If the settings of `bridge` have changed,
- * creates it again. Throws NETWORK_HAS_ENDPOINTS, with the changed settings, if `bridge` is in use; also
- * INVALID_OPTION, NETWORK_EXISTS, DRIVER_NOT_FOUND, and what {@link makeNetwork} throws.
+ * Creates the `host`, `none` and `bridge` networks if missing, and recreates `bridge` if its settings
+ * changed. Throws NETWORK_HAS_ENDPOINTS, listing the changed settings, if `bridge` is in use. Also throws
+ * INVALID_OPTION, NETWORK_EXISTS, DRIVER_NOT_FOUND, or any error from {@link makeNetwork}.
  */
 export function ensurePredefined(context: CnmContext, { bridge }: PredefinedNetworks): Promise<void> {
   return context.locks.run(predefinedLock, async () => {
@@ -30,7 +29,7 @@ export function ensurePredefined(context: CnmContext, { bridge }: PredefinedNetw
   });
 }
 
-/** Creates the only network of a driver, or marks an existing one as predefined. */
+/** Creates a driver's singleton network, or marks an existing one as predefined. */
 async function ensureSingle(context: CnmContext, driver: string, name: string): Promise<void> {
   if (context.tables.predefined(name) !== undefined) return;
   const own: OwnNetwork = { predefined: true };
@@ -61,7 +60,7 @@ async function removeBridge(context: CnmContext): Promise<void> {
   await deleteNetwork(context, former, true);
 }
 
-/** Checks the new settings before the former network is deleted. */
+/** Validates the new settings before the old network is deleted. */
 function check(context: CnmContext, { options = {}, ipv6 = false, ipam }: NetworkOptions): void {
   const network = { name: "bridge", options, ipv4: true, ipv6, internal: false };
   driverOf(context, "bridge").checkNetwork(network);
@@ -69,8 +68,8 @@ function check(context: CnmContext, { options = {}, ipv6 = false, ipam }: Networ
 }
 
 /**
- * Returns the existing network of this name, which a user may have created before weft had predefined networks. Throws
- * NETWORK_EXISTS if it has another driver.
+ * Finds a network by name. A user may have created it before weft had predefined networks. Throws
+ * NETWORK_EXISTS if it uses a different driver.
  */
 function findExisting({ tables }: CnmContext, name: string, driver: string): NetworkRecord | undefined {
   const former = [...tables.networks.all()].find(

@@ -1,4 +1,4 @@
-// What the kernel knows about connections: those that have passed, and those that policies have refused.
+// Reads connections from the kernel, both those allowed and those denied by network policies.
 
 import { type Id, type IpAddress, parseAddress } from "../../core/index.ts";
 import { conntrack, nftables } from "../../kernel/netlink/index.ts";
@@ -9,22 +9,25 @@ import type { Attempt } from "./judge.ts";
 import { isTracked } from "./policy-plans.ts";
 import { isTrackedAnyway, maxFlows, passesBridge, unseenFlows } from "./unseen-flows.ts";
 
-/** A connection that is open, or that has ended within the last two minutes. */
+/** A connection that is open or was closed within the last two minutes. */
 export interface Connection extends Attempt {
-  /** No other connection has it at the same time. */
+  /** Unique among current connections. */
   readonly id: string;
   readonly isOpen: boolean;
-  /** Of both directions. Only a connection that began while somebody watched has them. */
+  /** Total for both directions. Only available if the connection started while flows were watched. */
   readonly bytes: number | undefined;
 }
 
-/** `isPartial` means that the host has more connections than were read. */
+/** `isPartial` is true if the list was truncated. */
 export interface ConnectionList {
   readonly connections: readonly Connection[];
   readonly isPartial: boolean;
 }
 
-/** Returns the connections of this host. Of a network that conntrack does not see, it returns the open ones with TCP. Throws KernelError. */
+/**
+ * Lists this host's connections. For networks that bypass conntrack, only open TCP connections are included.
+ * Throws KernelError.
+ */
 export async function listConnections(context: CnmContext, max = maxFlows): Promise<ConnectionList> {
   const { tables, drivers, facts } = context;
   const unseen = [...tables.networks.all()].filter(
@@ -78,23 +81,26 @@ export async function listConnections(context: CnmContext, max = maxFlows): Prom
   return { connections: connections.slice(0, max), isPartial };
 }
 
-/** Something that was refused `count` times since `first`, in ms since 1970: packets of a connection, or queries for a name. */
+/** A connection's packets or a DNS query, denied `count` times since `first` (Unix time in ms). */
 export type Refusal = { readonly count: number; readonly first: number } & (
   | ({ readonly of: "connection" } & Attempt)
   | { readonly of: "name"; readonly sandbox: Id; readonly name: string }
 );
 
-/** Who has a limit of refusals. */
+/** The source that a denial is attributed to. Each source has its own logging limit. */
 type RefusalSource = IpAddress | Id | "outside";
 
-/** What this host remembers of the last {@link refusalSeconds}. */
+/** The denials recorded on this host in the last {@link refusalSeconds}. */
 export interface Refusals {
   readonly refused: readonly Refusal[];
-  /** How many further refusals each source has caused. A source is a container's address or sandbox, or all clients from `outside`. */
+  /**
+   * Denials over the logging limit, per source: a container's IP or sandbox ID, or `outside` for all external
+   * clients.
+   */
   readonly lost: ReadonlyMap<RefusalSource, number>;
 }
 
-/** Returns what the policies have refused lately. Throws KernelError. */
+/** Lists recent policy denials. Throws KernelError. */
 export function listRefusals({ facts, clock, policyState }: CnmContext): Refusals {
   const now = clock.now();
   const read = (kind: keyof typeof refusalSets) =>

@@ -1,4 +1,4 @@
-// Where policies cannot hold, or hold otherwise than their author expects.
+// Finds cases where policies cannot be enforced or don't behave as their author would expect.
 
 import { addressPart, contains, messageOf, sizeOf, WeftError } from "../../core/index.ts";
 import { isLan } from "../../drivers/index.ts";
@@ -20,7 +20,7 @@ import type { LocalMember } from "./member.ts";
 import { furtherOf, localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
 import { nameRulesOf } from "./name-rules.ts";
 
-/** Something that the author of a network's policies has to know. A `problem` keeps them from holding at all. */
+/** An enforcement gap to report to the user. Level `problem` means policies aren't enforced at all. */
 export interface Gap {
   readonly network: string;
   readonly level: "problem" | "warning";
@@ -30,12 +30,12 @@ export interface Gap {
 
 type Finding = Pick<Gap, "text" | "advice">;
 
-/** Without this module, a bridge accepts the request to pass its frames to the rules for IP, and ignores it. */
+/** Without br_netfilter, a bridge accepts the setting that sends frames to IP rules but ignores it. */
 export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
   return facts.sysctl("net/bridge/bridge-nf-call-iptables") !== undefined;
 }
 
-/** Returns why no host can enforce a policy on a network with these options. */
+/** Returns why a network's options rule out policy enforcement on any host, if they do. */
 export function optionObstacleOf(network: Pick<NetworkRecord, "driver" | "options">): Finding | undefined {
   if (network.driver !== "overlay" || !isLan(network)) return undefined;
   return {
@@ -44,12 +44,12 @@ export function optionObstacleOf(network: Pick<NetworkRecord, "driver" | "option
   };
 }
 
-/** Returns why a network of this host can have no policy. */
+/** Returns why policies cannot be enforced on a local network, or undefined if they can. */
 function obstacleOf(context: CnmContext, network: NetworkRecord): Finding | undefined {
   return optionObstacleOf(network) ?? driverObstacleOf(context, network.driver);
 }
 
-/** Returns why the rules of this host do not see the frames of a driver's networks. */
+/** Returns why traffic on a driver's networks bypasses this host's firewall rules, if it does. */
 export function driverObstacleOf(context: CnmContext, driver: string): Finding | undefined {
   if (context.drivers.get(driver)?.bridging === undefined)
     return {
@@ -73,7 +73,7 @@ export function refuseUnenforced(context: CnmContext, network: NetworkRecord): v
     );
 }
 
-/** Returns what stays open on this host although the policies close it, and what stays closed although they allow it. */
+/** Lists the cases where this host allows traffic that the policies deny, or vice versa. */
 export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly Gap[] {
   return [...context.tables.networks.all()].flatMap((network): readonly Gap[] => {
     const policies = policiesOf(network);
@@ -92,7 +92,7 @@ export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly 
   });
 }
 
-/** A network may have come back with another driver, and then has none of its policies. */
+/** Warns if a network was recreated with a different scope, so its old policies no longer apply. */
 function formerPolicies(context: CnmContext, network: NetworkRecord): readonly Gap[] {
   const [former] = recordedPolicies(context)({
     ...network,
@@ -164,7 +164,7 @@ function imageLabelGaps({ name, local }: LocalMember, policies: readonly Policy[
     }));
 }
 
-/** Returns the labels that some selector of the policies asks for, as `KEY=VALUE`. */
+/** Returns every label used in the policies' selectors, as `KEY=VALUE`. */
 const labelsIn = once((policies: readonly Policy[]): ReadonlySet<string> => {
   const selectors = policies.flatMap((policy) => [policy.select, ...peersOf(policy).map(({ peer }) => peer)]);
   return new Set(selectors.flatMap((selector) => labelsOf(selector).map((pair) => pair.join("="))));

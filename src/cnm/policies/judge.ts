@@ -25,42 +25,45 @@ import { localMembers, meshedPorts, type PoliciesOf, remoteMembers } from "./mem
 import type { PolicyState } from "./policy-state.ts";
 import { engineNetworkOf } from "./scene.ts";
 
-/** Who has an address, as far as this host knows. */
+/** The owner of an address, as far as this host knows. */
 export type JudgedEnd = { readonly address: IpAddress } & (
   | {
       readonly kind: "container";
       readonly network: NetworkRecord;
       readonly member: Member;
-      /** False for its address on Docker's gateway bridge, by which no selector knows it. */
+      /** False for the container's address on Docker's gateway bridge, which selectors never match. */
       readonly isPeer: boolean;
     }
-  /** Without `node`, it is this host. */
+  /** `node` is unset for the local host. */
   | { readonly kind: "host"; readonly node?: Id | undefined }
-  /** `names` are those under which the client has looked the address up. */
+  /** `names` are the DNS names that the client resolved to this address. */
   | { readonly kind: "external"; readonly names: readonly string[] }
 );
 
-/** A connection's ends after NAT. `protocol` is the number in its IP header. */
+/** A connection's client and server after NAT. `protocol` is the IP protocol number. */
 export interface Attempt {
   readonly client: IpAddress;
   readonly server: IpAddress;
   readonly protocol: number;
   readonly port: number;
-  /** Set if no program of this host has sent it. */
+  /** Set if the connection did not originate from a process on this host. */
   readonly isForwarded?: boolean;
 }
 
-/** What the policies say about a connection. An `audited` one passes only because some policies are not enforced. */
+/** The policy verdict for a connection. `audited` means that an audit-mode policy would deny it. */
 export interface Judgement {
   readonly client: JudgedEnd;
   readonly server: JudgedEnd;
-  /** The server's port. Behind a proxy, it is not the port that the client has called. */
+  /** The server's port. Behind a proxy, this can differ from the port the client connected to. */
   readonly port: number;
   readonly verdict: "allowed" | "denied" | "audited";
   readonly decision: Decision;
 }
 
-/** Names the ends of connections, and judges them as the kernel does. It knows the records as they were at its creation. */
+/**
+ * Identifies a connection's client and server, and evaluates policies the same way the kernel rules do. Uses
+ * a snapshot of the records taken at construction.
+ */
 export class Judge {
   readonly #context: CnmContext;
   readonly #policiesOf: PoliciesOf;
@@ -102,12 +105,12 @@ export class Judge {
   }
 
   /**
-   * Judges a connection, first by the enforced policies, and then by the audited ones too. With `at`, in ms since 1970, the
-   * ends are those who had the addresses then.
+   * Evaluates a connection against the enforced policies, then again including audit-mode ones. If `at` (Unix
+   * time in ms) is given, addresses are attributed to their owners at that time.
    */
   judge(attempt: Attempt, at = Number.POSITIVE_INFINITY): Judgement {
     const found = this.#endAt(attempt.client, at);
-    // A packet under this host's address may have gone to another node, and have come back by the routing mesh.
+    // A packet with this host's source IP may have gone to another node and returned via the routing mesh.
     const isReturned = attempt.isForwarded === true && found.kind === "host" && found.node === undefined;
     const client: JudgedEnd = isReturned ? { address: found.address, kind: "external", names: [] } : found;
     const server = this.#endAt(attempt.server, at, client);
@@ -115,11 +118,11 @@ export class Judge {
     const behind =
       direct.verdict === "allowed" && server.kind === "host" ? this.#behindProxy(attempt) : undefined;
     if (behind === undefined) return direct;
-    // The client has called the host, so only the container's ingress is still to be judged.
+    // Egress to the host was already allowed, so only the container's ingress remains to be evaluated.
     return this.#judge(client, behind.server, { ...attempt, port: behind.port }, direct.decision.egress);
   }
 
-  /** Returns the container that has an address, or that is a sandbox of this host. */
+  /** Finds a container by IP address or local sandbox ID. */
   endOf(source: string): JudgedEnd | undefined {
     return [...this.#ends.values()].find(
       (end) =>
@@ -127,7 +130,7 @@ export class Judge {
     );
   }
 
-  /** Returns which policies keep a sandbox from looking up a name. Undefined if the sandbox has ended. */
+  /** Returns the policies that deny a sandbox's DNS lookup, or undefined if the sandbox is gone. */
   judgeLookup(sandbox: Id, name: string): Judgement | undefined {
     const own = this.#locals.filter(({ member }) => member.local?.sandbox.id === sandbox);
     const [client] = own;
@@ -181,7 +184,7 @@ export class Judge {
     };
   }
 
-  /** This host's programs reach all its containers, and other nodes reach the ports to which the routing mesh leads. */
+  /** The host can always reach its containers, and other nodes can reach routing mesh target ports. */
   #isExempt(client: JudgedEnd, server: JudgedEnd, port: Port | undefined): boolean {
     const { local } = server.kind === "container" ? server.member : {};
     if (client.kind !== "host" || local === undefined) return false;
@@ -202,7 +205,7 @@ export class Judge {
     return this.#ends.get(address) ?? { address, kind: "external", names };
   }
 
-  /** Returns the container of this host whose published port a connection to the host is for. */
+  /** Finds the local container behind the published host port that a connection targets. */
   #behindProxy({ server: address, protocol, port: hostPort }: Attempt) {
     for (const server of this.#locals) {
       const { bindings = [], engineBindings = [] } = server.member.local?.sandbox ?? {};
@@ -220,7 +223,7 @@ export class Judge {
 
 const open = { ruling: "open" } as const;
 
-/** Returns an end as the policies of the container `own` see it. */
+/** Returns one end of a connection as seen by the policies that apply to container `own`. */
 function asEnd(end: JudgedEnd, own: JudgedEnd & { readonly kind: "container" }): End {
   const { address } = end;
   if (end.kind !== "container") return { address, names: end.kind === "external" ? end.names : [] };

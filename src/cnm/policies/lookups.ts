@@ -1,4 +1,4 @@
-// Egress by name: an address opens for a container when weft's resolver gives it to that container.
+// DNS-based egress rules: a container may reach an address once weft's resolver has returned it.
 
 import {
   addressPart,
@@ -16,10 +16,10 @@ import type { CnmContext } from "../context.ts";
 import { containerOf } from "./members.ts";
 import type { SandboxLookups } from "./policy-state.ts";
 
-/** For each sandbox: the most open addresses, the most names of one address, and the most refused names. The oldest gives way. */
+/** Per-sandbox caps on allowed IPs, names per IP, and denied names. The oldest entry is evicted. */
 const most = { addresses: 1000, names: 8, refused: 200 } as const;
 
-/** Whoever runs a name's server chooses its addresses. These are the host's own, and those of the clouds' metadata services. */
+/** A domain's owner controls its DNS answers, so never allow host-local or cloud metadata IPs. */
 const neverOpened = [
   "0.0.0.0/8",
   "100.100.100.200/32", // Alibaba Cloud
@@ -36,7 +36,7 @@ const neverOpened = [
   "ff00::/8",
 ].map(parsePrefix);
 
-/** Notes what a sandbox has looked up, and opens the addresses of allowed names. Failures are reported as events. */
+/** Records a sandbox's DNS lookup and allows the IPs of permitted names. Emits failures as events. */
 export async function hearLookup(
   context: CnmContext,
   { sandbox, name, addresses, lost }: NameLookup,
@@ -79,7 +79,7 @@ export async function hearLookup(
     await reconciler.runEffects([{ effect: "renew-elements", renewed, deleted }]);
 }
 
-/** Opens all addresses again that the sandboxes have got. Their groups may have other numbers now. Failures are reported as events. */
+/** Reinstalls all IPs learned from DNS, as rule groups may be renumbered. Emits failures as events. */
 export async function reopenAddresses(context: CnmContext): Promise<void> {
   for (const [sandbox, { names }] of context.policyState.lookups) {
     const renewed = elementsFor(context, sandbox, [...names]);
@@ -88,7 +88,7 @@ export async function reopenAddresses(context: CnmContext): Promise<void> {
   }
 }
 
-/** Makes an entry the newest of a map. Returns the oldest entry if the map has no room for it any more. */
+/** Inserts an entry as the newest, evicting and returning the oldest if the map is over capacity. */
 function putLast<Key, Value>(
   map: Map<Key, Value>,
   key: Key,
@@ -101,7 +101,7 @@ function putLast<Key, Value>(
   return oldest !== undefined && map.size > room && map.delete(oldest[0]) ? [oldest] : [];
 }
 
-/** An address with its names. */
+/** An address and the DNS names that resolved to it. */
 type Answer = readonly [IpAddress, readonly string[]];
 
 function elementsFor(

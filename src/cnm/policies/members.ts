@@ -1,4 +1,4 @@
-// The records of networks and containers, as policies see them.
+// Adapts network and container records for policy evaluation.
 
 import { meshPortsOf } from "../../balancer/index.ts";
 import { addressPart, contains, type Id, type IpAddress, isNodeMac, type Prefix } from "../../core/index.ts";
@@ -20,12 +20,12 @@ import type {
 } from "../records/records.ts";
 import type { LocalMember, Member } from "./member.ts";
 
-/** Returns the policies that a network has. A proposed change has other ones than the records. */
+/** Looks up a network's policies, either as stored or as they would be after a proposed change. */
 export type PoliciesOf = (network: NetworkRecord) => readonly Policy[];
 
 const noPolicies: readonly Policy[] = [];
 
-/** Returns the record of a network's policies. */
+/** Returns a network's stored policy record, if any. */
 export function policyRecordOf(
   { tables }: CnmContext,
   { name, scope }: NetworkRecord,
@@ -35,7 +35,7 @@ export function policyRecordOf(
   return undefined;
 }
 
-/** Returns the policies as the records have them. */
+/** Returns a lookup function for the stored policies. */
 export function recordedPolicies(context: CnmContext): PoliciesOf {
   return (network) => policyRecordOf(context, network)?.policies ?? noPolicies;
 }
@@ -53,7 +53,7 @@ export const containerOf = once(
   }),
 );
 
-/** Returns the addresses that the operator allows a sandbox besides its own. A wrong label allows none; see gaps.ts. */
+/** Returns the extra addresses that a sandbox's label allows. None if it is invalid; see gaps.ts. */
 export function furtherOf({ labels }: SandboxRecord): readonly Prefix[] {
   try {
     return furtherAddresses(labels?.given ?? {});
@@ -62,7 +62,7 @@ export function furtherOf({ labels }: SandboxRecord): readonly Prefix[] {
   }
 }
 
-/** Records never change, so the same records give the same member. The plans then know that it needs no new elements. */
+/** Memoized on the immutable records, so the planner can skip unchanged members by identity. */
 const localMember = once((endpoint: EndpointRecord) =>
   once((sandbox: SandboxRecord): LocalMember => {
     const addresses = endpoint.addresses.map(({ address }) => addressPart(address));
@@ -85,7 +85,7 @@ const remoteMember = once(
   }),
 );
 
-/** Returns this host's containers on a network, also those that are leaving it. */
+/** Returns the local containers on a network, including those being disconnected. */
 export function localMembers({ tables }: CnmContext, network: Id): readonly LocalMember[] {
   const members = [];
   for (const endpoint of tables.endpoints.all()) {
@@ -99,7 +99,7 @@ export function localMembers({ tables }: CnmContext, network: Id): readonly Loca
   return members;
 }
 
-/** Returns the ports of a container on a network to which the routing mesh leads. */
+/** Returns the endpoint's ports that the routing mesh forwards to. */
 export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): readonly Port[] {
   const { backend } = endpoint.join ?? {};
   const service = backend && tables.services.get(backend.service);
@@ -108,7 +108,10 @@ export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): r
     : [];
 }
 
-/** Returns the containers of other hosts on a network. Without its labels, only a backend counts: this host may lead clients to it. */
+/**
+ * Returns the remote containers on a network. A container whose labels are unknown is included only if it is
+ * a service backend, since this host may forward clients to it.
+ */
 export function remoteMembers({ tables }: CnmContext, network: Id): readonly Member[] {
   return tables.remotes
     .of(network)

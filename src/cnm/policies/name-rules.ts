@@ -11,14 +11,14 @@ import { containerOf, isIn, localMembers, type PoliciesOf, remoteMembers } from 
 const dnsPort = { protocol: "udp", number: 53 } as const;
 
 /**
- * Returns which names of the outside weft's resolver looks up for a sandbox. It looks up all if the sandbox could ask one of its name
- * servers by itself, through any of its networks. Otherwise it looks up those that the rules name.
+ * Returns which external names a sandbox may resolve. If any of its networks would let it query one of its
+ * DNS servers directly, all names are allowed. Otherwise only the names in its egress rules are.
  */
 export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policiesOf: PoliciesOf): NameRules {
   const container = containerOf(sandbox);
   const networks = attachmentsOf(context, sandbox.id).map(({ network }) => network);
   const outward = networks.filter(({ internal }) => !internal);
-  // A sandbox without a way out has a name server only if its engine or its user has given it one.
+  // A sandbox with only internal networks has a DNS server only if the engine or user configured one.
   const ways = outward.length > 0 ? outward : networks;
   const closures = ways.map((network) => closureOf(enforced(policiesOf(network)), container, "egress"));
   const patterns = [...new Set(closures.flatMap((closure) => (closure ? namesOf(closure) : [])))];
@@ -33,10 +33,11 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
     const isWatched = networks.some(({ id }) => context.policyState.watchers.has(id));
     return { patterns, others: isWatched ? "forward and report" : "forward" };
   }
-  // The resolver asks the user's servers from within the sandbox, where the policies would drop its queries too.
-  // But the host reaches every container, so it must not ask one that the sandbox could not reach for other reasons.
+  // User-configured servers are normally queried from inside the sandbox, where the policies would drop the
+  // resolver's queries too, so query them from the host instead. The host can reach every container, so skip
+  // servers that the sandbox couldn't reach for other reasons.
   const takesQueries = (address: IpAddress) => {
-    // On an exposed network the host reaches a VIP, and no rule would judge the task behind it.
+    // The host can reach VIPs on an exposed network, which would bypass the backend task's policies.
     if ([...context.tables.services.all()].some(({ vips }) => vips.includes(address))) return false;
     const home = [...context.tables.networks.all()].find((network) => isIn(network, address));
     return (
@@ -60,14 +61,14 @@ function nameServersOf({
   hostResolvConf,
 }: SandboxRecord): readonly IpAddress[] {
   if (dns.length > 0) return dns;
-  // Of a container of Docker, weft knows the addresses of --dns only among its machines.
+  // For Docker containers, the --dns addresses are only recorded in `machines`.
   return [
     ...(handover ? machines : []),
     ...parseResolvConf(hostResolvConf).nameservers.map(({ address }) => address),
   ];
 }
 
-/** Returns the address from which a sandbox would call a server on one of its networks. */
+/** Returns the source address that a sandbox would use to reach `server` over `network`. */
 function sandboxAddress(
   { tables }: CnmContext,
   { id }: SandboxRecord,

@@ -12,13 +12,13 @@ import { nameRulesOf } from "./name-rules.ts";
 import { policyLock, proposedPolicies, setPolicies } from "./set-policies.ts";
 import { beginWatch, endWatch } from "./watch.ts";
 
-/** All policies of this host's own networks (`local`), or all of the cluster's networks (`global`). */
+/** All policies for this host's networks (`local`) or for the cluster's networks (`global`). */
 export interface ScopedPolicies {
   readonly scope: PolicyRecord["scope"];
   readonly policies: readonly Policy[];
 }
 
-/** The network policies of one host, and the connections that they judge. */
+/** Manages a host's network policies and reports on the connections they apply to. */
 export class Policies {
   readonly #context: CnmContext;
 
@@ -26,7 +26,7 @@ export class Policies {
     this.#context = context;
   }
 
-  /** Returns the policies of one scope. */
+  /** Lists the policies in a scope. */
   list(scope: ScopedPolicies["scope"]): readonly Policy[] {
     return [...this.#context.tables.policies.all()].flatMap((record) =>
       record.scope === scope ? record.policies : [],
@@ -34,8 +34,9 @@ export class Policies {
   }
 
   /**
-   * Replaces the policies of one scope. When this resolves they hold, also for open connections. A policy whose network does not exist
-   * waits for it. Throws QUOTA_EXCEEDED, and the errors of the store and the kernel; then the former policies hold.
+   * Replaces all policies in a scope. Resolves once they are enforced, including on established connections.
+   * A policy for a missing network takes effect when the network is created. Throws QUOTA_EXCEEDED, or a
+   * store or kernel error, leaving the previous policies in effect.
    */
   set({ scope, policies }: ScopedPolicies): Promise<void> {
     return this.#context.operations.run(() => setPolicies(this.#context, scope, policies));
@@ -46,39 +47,39 @@ export class Policies {
     return localMembers(this.#context, network);
   }
 
-  /** Returns why this host cannot enforce policies on the networks of a driver, and what to do. Undefined if it can. */
+  /** If this host can't enforce policies on a driver's networks, returns why and how to fix it. */
   obstacle(driver: string): Pick<Gap, "text" | "advice"> | undefined {
     return driverObstacleOf(this.#context, driver);
   }
 
-  /** Returns where the policies do not hold as they are written. This and {@link judge} can look at `proposed` ones. */
+  /** Lists enforcement gaps. Like {@link judge}, accepts `proposed` policies to preview a change. */
   gaps(proposed?: ScopedPolicies): readonly Gap[] {
     return listGaps(this.#context, this.#policiesOf(proposed));
   }
 
-  /** Returns a judge of connections that knows the containers as they are now. */
+  /** Returns a policy evaluator for the current set of containers. */
   judge(proposed?: ScopedPolicies): Judge {
     return new Judge(this.#context, this.#policiesOf(proposed));
   }
 
-  /** Returns which names of the outside a sandbox may look up. Throws SANDBOX_NOT_FOUND. */
+  /** Returns which external names a sandbox may resolve. Throws SANDBOX_NOT_FOUND. */
   nameRules(sandbox: Id): NameRules {
     return nameRulesOf(this.#context, sandboxOf(this.#context, sandbox), this.#policiesOf());
   }
 
-  /** Returns up to `max` connections, by default 20,000; see {@link watch}. Throws KernelError. */
+  /** Lists up to `max` connections (default: 20,000). See {@link watch}. Throws KernelError. */
   connections(max?: number): Promise<ConnectionList> {
     return this.#context.operations.run(() => listConnections(this.#context, max));
   }
 
-  /** Returns what the policies have refused in the last minutes. Throws KernelError. */
+  /** Lists policy denials from the last few minutes. Throws KernelError. */
   refusals(): Refusals {
     return listRefusals(this.#context);
   }
 
   /**
-   * Lets the kernel note all connections of a network with their bytes, and the resolver the names of their servers. Returns what ends
-   * that. Throws NETWORK_NOT_FOUND and the kernel's errors.
+   * Starts tracking all connections on a network, with byte counts and server DNS names. Returns a function
+   * that stops tracking. Throws NETWORK_NOT_FOUND or a kernel error.
    */
   async watch(id: Id): Promise<() => Promise<void>> {
     const context = this.#context;

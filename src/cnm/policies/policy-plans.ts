@@ -1,5 +1,5 @@
-// What the policies want depends on all containers of a network. So the reconciler asks for it with each change, and no operation
-// can forget it.
+// Policy rules depend on every container on a network, so the reconciler recomputes them on each change
+// instead of relying on each operation to do so.
 
 import { deepEqual, type Id, isNodeMac } from "../../core/index.ts";
 import type { DriverBridging } from "../../drivers/index.ts";
@@ -15,7 +15,7 @@ import { nameRulesOf } from "./name-rules.ts";
 import type { Planned, Stay } from "./policy-state.ts";
 import { type Claims, sceneOf } from "./scene.ts";
 
-/** Conntrack counts the bytes of the flows that begin while this is on. */
+/** Enables conntrack byte counters. Only affects flows created while it is on. */
 const counting: KernelObject = {
   kind: "sysctl",
   netns: hostNetns,
@@ -25,7 +25,7 @@ const counting: KernelObject = {
 
 const noChanges: Changes = new Map();
 
-/** Whether conntrack has to see the frames between a network's containers: it has policies, or somebody watches its flows. */
+/** Whether a network's bridged traffic needs conntrack, because it has policies or flow watchers. */
 export function isTracked(context: CnmContext, network: NetworkRecord): boolean {
   return context.policyState.watchers.has(network.id) || policyRecordOf(context, network) !== undefined;
 }
@@ -34,12 +34,12 @@ function isIdle({ tables, policyState }: CnmContext): boolean {
   return tables.policies.size + policyState.watchers.size + policyState.owners.size === 0;
 }
 
-/** Makes the host match the policies, after a change of the records that has changed nothing else on the host. Throws the kernel's errors. */
+/** Reapplies policies after a record update that caused no other host change. Throws kernel errors. */
 export async function applyPolicies(context: CnmContext): Promise<void> {
   if (!isIdle(context)) await (await context.reconciler.change(noChanges)).removed;
 }
 
-/** Returns what the policies' owners have to want in place of what they want now, if `changes` are made. */
+/** Returns the updates to policy objects that must accompany `changes`. */
 export function policyChanges(context: CnmContext, changes: Changes): Changes {
   if (isIdle(context)) return noChanges;
   const { policyState: state, tables, reconciler } = context;
@@ -61,7 +61,7 @@ export function policyChanges(context: CnmContext, changes: Changes): Changes {
   return differences;
 }
 
-/** The lists of the reconciler that were found equal to others. A list of 10,000 elements is then compared only once. */
+/** Caches successful comparisons, so that a 10,000-element list is deep-compared only once. */
 const equals = new WeakMap<readonly Wanted[], readonly Wanted[]>();
 
 function isSame(now: readonly Wanted[], next: readonly Wanted[]): boolean {
@@ -70,7 +70,7 @@ function isSame(now: readonly Wanted[], next: readonly Wanted[]): boolean {
   return true;
 }
 
-/** The names of so many departed containers are kept. */
+/** How many recently disconnected containers to remember. */
 const mostDeparted = 1000;
 
 function noteDepartures({ policyState: state, clock }: CnmContext, { stays }: Planned): void {
@@ -81,12 +81,15 @@ function noteDepartures({ policyState: state, clock }: CnmContext, { stays }: Pl
   if (gone.length > 0) state.departed = [...state.departed, ...gone].slice(-mostDeparted);
 }
 
-/** A part that has not changed stays the same list, so its comparison costs nothing. */
+/** Memoized so that an unchanged part yields the same array and compares by identity. */
 const asWanted = once((objects: readonly PlannedObject[]): readonly Wanted[] =>
   objects.map((object) => ({ object })),
 );
 
-/** A bridge learns from some frames that no rule sees. So a container could take the frames for its neighbour's MAC address. */
+/**
+ * Pins the endpoint's MAC address with a static FDB entry. Bridges learn from some frames that bypass the
+ * rules, so a container could otherwise hijack a neighbor's traffic.
+ */
 const fixedEntry = once((bridging: DriverBridging) =>
   once(({ id, macAddress: mac }: EndpointRecord): readonly KernelObject[] =>
     mac === undefined ? [] : [{ kind: "fdb", netns: hostNetns, link: bridging.portOf(id), mac }],
@@ -112,7 +115,7 @@ function planAll(context: CnmContext, changes: Changes): Planned {
     const isLinked = (endpoint: Id) =>
       (changes.get(endpointOwner(endpoint)) ?? reconciler.desired.wantedBy(endpointOwner(endpoint))).length >
       0;
-    // A container that leaves is guarded until its link is gone.
+    // Keep enforcing policies on a disconnecting container until its link is gone.
     const locals = localMembers(context, id).filter(
       (one) =>
         isLinked(one.id) ||

@@ -4,50 +4,49 @@ import type { OwnerId, Wanted } from "../../reconciler/index.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import type { Member } from "./member.ts";
 
-/** What a controller knows about policies and flows besides its records. A restart forgets it. */
+/** In-memory policy and flow state. Not persisted across restarts. */
 export interface PolicyState {
-  /** How many watch the flows of each network. */
+  /** The number of flow watchers per network. */
   readonly watchers: Map<Id, number>;
-  /** By the id of the sandbox. */
+  /** Keyed by sandbox ID. */
   readonly lookups: Map<Id, SandboxLookups>;
-  /** The containers that have left a network with policies or watchers lately, oldest first. Their flows last longer than they do. */
+  /** Containers that recently left a tracked network, oldest first. Their flows can outlive them. */
   departed: readonly (Stay & { readonly left: number })[];
-  /** The owners that the policies have given objects. */
+  /** Owner IDs that currently have policy objects. */
   readonly owners: Set<OwnerId>;
   planned: Planned | undefined;
-  /** Rises with each change of {@link watchers}. */
+  /** Incremented whenever {@link watchers} changes. */
   revision: number;
-  /** Set while the policies' records change. It never rejects. */
+  /** Set while a policy update is in progress. Never rejects. */
   changing: Promise<void> | undefined;
 }
 
-/** The last plans of the policies. */
+/** The most recently computed policy plans. */
 export interface Planned {
-  /** The sum of the revisions of the records and of the watchers from which they were made. */
+  /** Cache key: the sum of the record and watcher revisions at planning time. */
   readonly revision: number;
   readonly wanted: Map<OwnerId, readonly Wanted[]>;
   readonly byNetwork: ReadonlyMap<Id, PolicyPlan>;
-  /** By the ids of the endpoints. */
+  /** Keyed by endpoint ID. */
   readonly stays: ReadonlyMap<Id, Stay>;
 }
 
-/** A container of this host on a network. */
+/** A local container's membership in a network. */
 export interface Stay {
   readonly network: NetworkRecord;
   readonly member: Member;
 }
 
-/** What one sandbox has asked weft's resolver about the outside. Both maps have their oldest entry first. */
+/** A sandbox's external DNS lookups. Both maps are ordered oldest first. */
 export interface SandboxLookups {
-  /** The names under which it has got each address. */
+  /** The names that resolved to each address. */
   readonly names: Map<IpAddress, readonly string[]>;
-  /** How often each name was refused, and when first, in ms since 1970. */
+  /** Per denied name, the count and the time of the first denial (Unix time in ms). */
   readonly refused: Map<string, { readonly count: number; readonly first: number }>;
-  /** How many refusals were not noted. */
+  /** The number of denials that were not recorded. */
   lost: number;
 }
 
-/** Returns the state of a controller that has just been opened. */
 export function newPolicyState(): PolicyState {
   return {
     watchers: new Map(),

@@ -17,8 +17,8 @@ import type { LocalMember, Member } from "./member.ts";
 import { furtherOf, meshedPorts, recordedPolicies, remoteMembers } from "./members.ts";
 
 /**
- * The addresses on Docker's gateway bridge and the ports of the host that some network's scene has. Docker does not say when it takes
- * one back, so the records may have one twice, and the kernel can have it only once.
+ * Docker gateway bridge addresses and host ports already used in some network's plan. Docker doesn't report
+ * when it releases one, so the records may contain duplicates, which the kernel would reject.
  */
 export type Claims = Set<string>;
 
@@ -36,7 +36,7 @@ const localEndpoint = once((bridging: DriverBridging) =>
 );
 const remoteEndpoint = once((member: Member): PolicyEndpoint => ({ ...member, ports: [], further: [] }));
 
-/** Returns what planPolicies() needs to know of a network. `locals` are its containers on this host. */
+/** Builds the planPolicies() input for a network. `locals` are its containers on this host. */
 export function sceneOf(
   context: CnmContext,
   network: NetworkRecord,
@@ -79,7 +79,10 @@ export function sceneOf(
   };
 }
 
-/** Returns the network whose policies hold for what Docker adds to a sandbox: its first network that has policies and a way out. */
+/**
+ * Returns the network whose policies govern the interface and ports that Docker adds to a sandbox: the first
+ * non-internal network with enforced policies.
+ */
 export function engineNetworkOf(context: CnmContext, sandbox: SandboxRecord): Id | undefined {
   const policiesOf = recordedPolicies(context);
   const attachments = inGatewayOrder(attachmentsOf(context, sandbox.id));
@@ -87,7 +90,7 @@ export function engineNetworkOf(context: CnmContext, sandbox: SandboxRecord): Id
     ?.network.id;
 }
 
-/** Returns the network through which weft leads a sandbox's clients of one family. A proxy leads them to the other family if need be. */
+/** Returns the network carrying a sandbox's published ports. The proxy may use the other family. */
 function entryNetworkOf(context: CnmContext, sandbox: SandboxRecord, family: Family): Id | undefined {
   const ordered = inGatewayOrder(attachmentsOf(context, sandbox.id));
   return (gatewayFor(ordered, family) ?? gatewayFor(ordered, family === 4 ? 6 : 4))?.attachment.network.id;

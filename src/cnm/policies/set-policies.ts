@@ -10,7 +10,7 @@ import { beginWatch, endWatch } from "./watch.ts";
 
 type Scope = PolicyRecord["scope"];
 
-/** Changes of the policies and of the watchers take turns by this lock. */
+/** Serializes changes to policies and flow watchers. */
 export const policyLock = "policies";
 
 /** See Policies.set(). */
@@ -35,7 +35,8 @@ async function replacePolicies(
   const records = recordsFor(context, scope, policies);
   if (former.length === records.length && records.every((record) => former.includes(record))) return;
 
-  // Conntrack has to see a network's frames before its first policy, and until after its last one. Otherwise none would pass meanwhile.
+  // Conntrack must be enabled before a network's first policy is added and stay on until its last is removed.
+  // Otherwise all traffic would be dropped in between.
   const policiesOf = proposedPolicies(context, scope, policies);
   const turning = [...context.tables.networks.all()].filter(
     (network) => (policyRecordOf(context, network) === undefined) === policiesOf(network).length > 0,
@@ -60,7 +61,7 @@ async function replacePolicies(
   }
 }
 
-/** Returns the policies of each network if those of `scope` were replaced. */
+/** Returns a policy lookup that behaves as if the policies in `scope` had been replaced. */
 export function proposedPolicies(context: CnmContext, scope: Scope, policies: readonly Policy[]): PoliciesOf {
   const byName = byNetwork(policies);
   return (network) =>
@@ -73,7 +74,7 @@ function byNetwork(policies: readonly Policy[]): ReadonlyMap<string, readonly Po
   return new Map([...names].map((name) => [name, sorted.filter(({ network }) => network === name)]));
 }
 
-/** Returns a record for each network. One that does not change is the former object. Throws QUOTA_EXCEEDED. */
+/** Returns one record per network, reusing the existing object if unchanged. Throws QUOTA_EXCEEDED. */
 function recordsFor({ tables }: CnmContext, scope: Scope, all: readonly Policy[]): readonly PolicyRecord[] {
   const taken = new Set([...tables.policies.all()].map(({ number }) => number));
   const freeNumber = () => {

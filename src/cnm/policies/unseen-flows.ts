@@ -1,5 +1,6 @@
-// Conntrack does not see the frames between the containers of a network without policies. If it meets such a connection later, it
-// takes the end that speaks first for the client. Only the containers' sockets tell which end it really is.
+// On a network without policies, traffic between containers bypasses conntrack. If conntrack picks up such a
+// connection midstream, it assumes that whichever side sends first is the client. Only the containers'
+// sockets reveal the real direction.
 
 import { type IpAddress, inSlices, protocolNumbers } from "../../core/index.ts";
 import { type ConnectedSocket, isKernelError } from "../../kernel/index.ts";
@@ -9,10 +10,10 @@ import { awaitsNetns, type CnmContext } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { isIn, localMembers } from "./members.ts";
 
-/** Containers decide how large a conntrack table gets, so one read stops after this many entries. */
+/** Caps each conntrack dump, because containers control how large the table gets. */
 export const maxFlows = 20_000;
 
-/** Whether conntrack sees a network's frames without weft's doing, as on most hosts with Docker. Overlays keep theirs from it. */
+/** Whether the host already tracks bridged traffic, as most Docker hosts do. Overlays opt out. */
 export function isTrackedAnyway({ facts }: CnmContext, { scope }: NetworkRecord): boolean {
   return (
     scope === "local" &&
@@ -20,7 +21,7 @@ export function isTrackedAnyway({ facts }: CnmContext, { scope }: NetworkRecord)
   );
 }
 
-/** Returns a function that tells whether a flow of the host only passes a network's bridge. */
+/** Returns a predicate for flows that are only bridged on this network, not routed by the host. */
 export function passesBridge(
   { facts }: CnmContext,
   network: NetworkRecord,
@@ -32,7 +33,7 @@ export function passesBridge(
   };
 }
 
-/** Returns the open TCP connections of this host's containers that only pass the network's bridge. Throws KernelError. */
+/** Returns local containers' open TCP connections that are purely bridged. Throws KernelError. */
 export async function unseenFlows(
   context: CnmContext,
   network: NetworkRecord,
@@ -52,7 +53,8 @@ export async function unseenFlows(
         if (zone !== undefined) found.push({ original: tupleOf(socket), zone, teller: socket.address });
       }
 
-  // A container can make up sockets, to pose as the server of its neighbour. So a connection within this host needs the word of both.
+  // A container can forge sockets to pose as its neighbor's server, so a connection between two local
+  // containers counts only if both ends report it.
   const locals = new Set(members.flatMap(({ addresses }) => addresses));
   const tellers = new Map<string, Set<IpAddress>>();
   for (const { original, teller } of found)
@@ -67,7 +69,7 @@ export async function unseenFlows(
     .map(({ original, zone }) => ({ original, zone }));
 }
 
-/** Returns the same text for both directions of a connection. */
+/** Returns a key that is the same for both directions of a connection. */
 function endsOf({ source, sourcePort, destination, destinationPort }: conntrack.Flow["original"]): string {
   return [`${source} ${sourcePort}`, `${destination} ${destinationPort}`].sort().join(" ");
 }
@@ -79,7 +81,7 @@ function tupleOf({ address, port, peer, peerPort, isServer }: ConnectedSocket): 
   return { source, sourcePort, destination, destinationPort, protocol: protocolNumbers.tcp };
 }
 
-/** Returns a function that gives the zone of the connections with a peer on the network. The host's own connections have none. */
+/** Returns a function from peer address to conntrack zone. Host and off-network peers have none. */
 function zonesIn({ facts }: CnmContext, network: NetworkRecord): (peer: IpAddress) => number | undefined {
   const hosts = new Set(facts.hostAddresses().map(({ address }) => address));
   return (peer) => {
@@ -89,8 +91,8 @@ function zonesIn({ facts }: CnmContext, network: NetworkRecord): (peer: IpAddres
 }
 
 /**
- * Returns a sandbox's sockets on a network. The sandbox's own conntrack knows which task is behind a VIP, and by which node a client of
- * the routing mesh has come.
+ * Returns a sandbox's sockets on a network. Uses the sandbox's own conntrack table to find the task behind a
+ * VIP and the ingress node of a routing mesh client.
  */
 async function socketsOf(
   { facts, tables }: CnmContext,
@@ -116,7 +118,7 @@ async function socketsOf(
       };
     });
   } catch (error) {
-    if (isKernelError(error, "ENOENT", "EINVAL")) return []; // the sandbox has ended, or is just being created
+    if (isKernelError(error, "ENOENT", "EINVAL")) return []; // the sandbox is gone or still being created
     throw error;
   }
 }

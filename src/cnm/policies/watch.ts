@@ -8,8 +8,8 @@ import { applyPolicies, isTracked } from "./policy-plans.ts";
 import { isTrackedAnyway, passesBridge, unseenFlows } from "./unseen-flows.ts";
 
 /**
- * Lets conntrack see all connections of a network, also those that are open already, until {@link endWatch}. `policiesOf` are the
- * policies that will judge them. Throws the kernel's errors.
+ * Enables conntrack for all of a network's connections, including established ones, until {@link endWatch}.
+ * `policiesOf` returns the policies that will apply to them. Throws kernel errors.
  */
 export async function beginWatch(
   context: CnmContext,
@@ -28,11 +28,11 @@ export async function beginWatch(
   await applyPolicies(context);
 }
 
-/** Ends one {@link beginWatch}, also one that has failed. Throws the kernel's errors. */
+/** Undoes one {@link beginWatch} call, even a failed one. Throws kernel errors. */
 export async function endWatch(context: CnmContext, network: NetworkRecord): Promise<void> {
   countWatcher(context, network.id, -1);
   await applyPolicies(context);
-  // Conntrack would not see the ends of these flows, and would keep them for days.
+  // Flush the flows: conntrack would no longer see them close and would keep them for days.
   if (!isTracked(context, network)) await replaceFlows(context, network, async () => []);
 }
 
@@ -45,7 +45,7 @@ function countWatcher({ policyState }: CnmContext, network: Id, more: 1 | -1): v
 
 type Flows = Awaited<ReturnType<typeof unseenFlows>>;
 
-/** Replaces the host's flows that only pass a network's bridge. */
+/** Replaces the host's conntrack entries for a network's bridged traffic. */
 async function replaceFlows(
   context: CnmContext,
   network: NetworkRecord,
@@ -61,7 +61,7 @@ async function replaceFlows(
     await context.reconciler.runEffects([{ effect: "replace-flows", deleted, added }]);
 }
 
-/** If both ends say that they are the server, conntrack gets the direction that the policies deny: it keeps the first. */
+/** Sorts denied flows first. If both ends claim to be the server, conntrack keeps the first entry. */
 function deniedFirst(context: CnmContext, flows: Flows, policiesOf: PoliciesOf): Flows {
   const judge = new Judge(context, policiesOf);
   const isDenied = ({

@@ -22,14 +22,14 @@ const unspecified: Readonly<Record<Family, IpAddress>> = {
 /** A sandbox's record with new port bindings. */
 export interface Rebinding {
   readonly sandbox: SandboxRecord;
-  /** Releases the newly allocated ports. To be called if the record cannot be written. */
+  /** Releases the newly allocated ports. Call this if the record cannot be written. */
   readonly undo: () => void;
 }
 
 /**
- * Allocates the host ports that a sandbox with these attachments needs. Bindings that still fit are kept. Those that
- * are no longer needed are released when the sandbox's new plan is applied. Throws PORT_IN_USE or PORTS_EXHAUSTED; then
- * nothing was allocated.
+ * Allocates the host ports that a sandbox needs with these attachments. Bindings that still match are kept,
+ * and obsolete ones are released when the new plan is applied. Throws PORT_IN_USE or PORTS_EXHAUSTED without
+ * allocating anything.
  */
 export async function rebind(
   context: CnmContext,
@@ -63,7 +63,7 @@ export function dropStaleLostPorts(lostPorts: LostPorts, { id, bindings }: Sandb
   else lostPorts.set(id, new Map(remaining));
 }
 
-/** Whether another sandbox or service than `taker` has lost this port. The port stays reserved for it. */
+/** Whether a sandbox or service other than `taker` lost this port and is waiting to rebind it. */
 export function isLostByAnother(lostPorts: LostPorts, taker: Id, hostPort: HostPort): boolean {
   for (const [sandbox, lost] of lostPorts)
     if (sandbox !== taker && [...lost.values()].some(({ binding }) => hostPortsConflict(binding, hostPort)))
@@ -72,12 +72,12 @@ export function isLostByAnother(lostPorts: LostPorts, taker: Id, hostPort: HostP
 }
 
 /**
- * Returns the host ports to allocate for a sandbox. Single ports come first, and ephemeral ports last. So `8000:443` gets
- * its port before `8000-8010:80` takes the first free one.
+ * Returns a sandbox's host port requests, with single ports first and ephemeral ports last, so that
+ * `8000:443` gets its port before `8000-8010:80` takes the first free one.
  */
 function portRequests(sandbox: SandboxRecord, paths: IngressPaths): readonly PortRequest[] {
   const requests: PortRequest[] = [];
-  // Cached, because most specs name no host address and so share the same ones.
+  // Most specs have no host address, so cache the default addresses per protocol.
   const unnamed = new Map<PortProtocol, readonly IpAddress[]>();
   for (const spec of sandbox.ports) {
     let hostAddresses = spec.hostAddress === undefined ? unnamed.get(spec.protocol) : undefined;
@@ -91,8 +91,8 @@ function portRequests(sandbox: SandboxRecord, paths: IngressPaths): readonly Por
 }
 
 /**
- * Joins the requests that differ only in their host addresses, so that weft chooses one port for all of them. Requests for the same
- * address stay apart: they ask for several ports.
+ * Merges requests that differ only in host address, so that they get the same port number. Requests for the
+ * same address stay separate, since each needs its own port.
  */
 function joinAddresses(requests: readonly PortRequest[]): PortRequest[] {
   const alike = new Map<string, PortRequest[]>();
@@ -116,7 +116,7 @@ function shareAddress(a: PortRequest, b: PortRequest): boolean {
   );
 }
 
-/** Ranges that end early come before those that end late, because they have less choice. */
+/** Ranges with a lower upper bound are allocated first, because they have fewer choices. */
 function allocationRank({ hostPorts }: PortSpec): number {
   if (hostPorts === undefined) return Number.MAX_SAFE_INTEGER;
   return hostPorts.first === hostPorts.last ? 0 : hostPorts.last;
@@ -137,8 +137,8 @@ function hostAddressesFor(
 }
 
 /**
- * Unpublishes the sandbox's ports that block the allocation, as when a port moves to another host address. If the
- * allocation then fails, the caller publishes them again.
+ * Unpublishes the sandbox's ports that block the allocation, as when a port moves to another host address. If
+ * the allocation then fails, the caller publishes them again.
  */
 async function unpublishBlockingPorts(
   context: CnmContext,
@@ -155,7 +155,7 @@ async function unpublishBlockingPorts(
   await applySandbox(context, { ...sandbox, bindings: kept });
 }
 
-/** Bindings that match no request yet, by container port and then by host port. */
+/** Bindings not yet matched to a request, keyed by container port and then host port. */
 type FreeBindings = ReadonlyMap<string, Map<number, readonly PortBinding[]>>;
 
 /** Finds the existing bindings for each request. Each binding serves only one request. */
@@ -193,8 +193,8 @@ function targetOf({ protocol, port }: Pick<PortSpec, "protocol" | "port">): stri
 }
 
 /**
- * Removes and returns the bindings that serve a request: one for each host address, all with the same host port.
- * Returns undefined if there are none.
+ * Removes and returns the bindings that serve a request: one for each host address, all with the same host
+ * port. Returns undefined if there are none.
  */
 function takeMatching(
   { spec, hostAddresses }: PortRequest,
@@ -215,16 +215,16 @@ function takeMatching(
   return undefined;
 }
 
-/** Returns those of `ports` that the spec allows. */
+/** Filters `ports` to those that the spec allows. */
 function allowedPorts({ hostPorts }: PortSpec, ports: ReadonlyMap<number, unknown>): Iterable<number> {
   if (hostPorts === undefined) return ports.keys();
   const { first, last } = hostPorts;
-  // A fast path for thousands of specs that each name one host port.
+  // Fast path: there can be thousands of specs with a single host port each.
   if (first === last) return [first];
   return [...ports.keys()].filter((port) => first <= port && port <= last);
 }
 
-/** Whether the spec names the host port of the binding. */
+/** Whether the binding's host port is within the spec's explicit range. */
 function allowsHostPort({ protocol, hostPorts }: PortSpec, binding: PortBinding): boolean {
   if (hostPorts === undefined || protocol !== binding.protocol) return false;
   return hostPorts.first <= binding.hostPort && binding.hostPort <= hostPorts.last;

@@ -8,12 +8,12 @@ import {
 } from "../../ports/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
 
-/** The type of held objects for host ports. */
+/** Held object type for host ports. */
 export const portsType = "host-ports";
 
-/** The published ports of one sandbox, or one port of the routing mesh. */
+/** A sandbox's published ports, or a single routing mesh port. */
 export interface PortsSpec extends Pick<PortProxy, "keepsConnections"> {
-  /** The id of the sandbox, or the name of the mesh's port. */
+  /** The sandbox ID, or the name of the routing mesh port. */
   readonly holder: Id;
   readonly forwards: readonly PublishedPort[];
 }
@@ -23,14 +23,14 @@ export function heldPorts(spec: PortsSpec): HeldObject {
   return { kind: "held", type: portsType, id: spec.holder, spec, within: [] };
 }
 
-/** Returns the handler of held host ports. */
+/** Returns the handler for {@link heldPorts} objects. */
 export function portHandler(hostPorts: HostPorts, proxies: PortProxies): HeldHandler {
   const keeper = new PortKeeper(hostPorts, proxies);
-  const specOf = ({ spec }: HeldObject) => spec as PortsSpec; // only heldPorts makes this type
+  const specOf = ({ spec }: HeldObject) => spec as PortsSpec; // always built by heldPorts
   return {
     type: portsType,
     rank: heldRanks.listener,
-    // The ports are reserved before the first wait. The proxies can start later.
+    // The ports are reserved before the first await, so the proxies can start later.
     alongside: true,
     acquire: (object) => keeper.acquire(specOf(object)),
     change: (object, former) => keeper.change(specOf(object), specOf(former)),
@@ -38,10 +38,7 @@ export function portHandler(hostPorts: HostPorts, proxies: PortProxies): HeldHan
   };
 }
 
-/**
- * Keeps reservations and proxies in step. A port is reserved before its proxy starts, and released after its proxy has
- * stopped.
- */
+/** Keeps port reservations and proxies in sync: a port stays reserved as long as its proxy runs. */
 class PortKeeper {
   readonly #hostPorts: HostPorts;
   readonly #proxies: PortProxies;
@@ -51,10 +48,7 @@ class PortKeeper {
     this.#proxies = proxies;
   }
 
-  /**
-   * Reserves the ports that are not reserved yet, and starts all proxies. Rejects with PORT_IN_USE; then it has
-   * reserved nothing.
-   */
+  /** Reserves any missing ports and starts all proxies. On PORT_IN_USE, nothing new stays reserved. */
   async acquire(spec: PortsSpec): Promise<void> {
     const { holder, forwards } = spec;
     const added = forwards.filter((forward) => !this.#hostPorts.has(holder, forward));
@@ -81,8 +75,8 @@ class PortKeeper {
     const leaving = held.filter((forward) => !kept.has(formatHostPort(forward)));
     const stopped = this.#socketNamesOf(holder, [...moved, ...leaving]);
     if (stopped.size === 0) return;
-    // Stopping a socket's proxy also stops the other ports that share the socket. They are served again below, possibly
-    // by another socket.
+    // Stopping a proxy also stops other ports that share its socket. They are restarted below, possibly on a
+    // different socket.
     const restarted = wanted.filter((forward) => stopped.has(this.#hostPorts.socketOf(holder, forward).name));
     try {
       await this.#proxies.stop([...stopped]);
@@ -101,7 +95,7 @@ class PortKeeper {
     }
   }
 
-  /** Returns the names of the sockets that reserve these ports, without ports that are not reserved. */
+  /** Returns the names of the sockets holding these ports, skipping any that aren't reserved. */
   #socketNamesOf(holder: Id, forwards: readonly PublishedPort[]): ReadonlySet<string> {
     const reserved = forwards.filter((forward) => this.#hostPorts.has(holder, forward));
     return new Set(reserved.map((forward) => this.#hostPorts.socketOf(holder, forward).name));
@@ -125,8 +119,8 @@ class PortKeeper {
 }
 
 /**
- * Combines the proxies of two ports that share a dual-stack socket. `family` is the address family of the second
- * proxy's clients.
+ * Combines the proxies of two ports that share a dual-stack socket. `family` is the address family of the
+ * second proxy's clients.
  */
 function combineProxies(one: PortProxy, other: PortProxy, family: Family): PortProxy {
   const [four, six] = family === 4 ? [other, one] : [one, other];

@@ -11,8 +11,8 @@ interface UnavailablePort {
 }
 
 /**
- * Reserves all recorded host ports. A start calls this before it computes any plan. Ports that other programs have
- * taken are reported as events.
+ * Reserves all recorded host ports. Runs at startup, before planning. Ports held by other processes are
+ * reported as events.
  */
 export function reservePorts(context: CnmContext): void {
   const sandboxes = [...context.tables.sandboxes.all()].filter(
@@ -40,7 +40,7 @@ function reservePortsOf(context: CnmContext, sandbox: SandboxRecord): readonly U
   }
 }
 
-/** Takes back the lost ports that are free again. Returns the others. */
+/** Reclaims lost ports that have become free, and returns those still unavailable. */
 export async function takeLostPorts(context: CnmContext): Promise<readonly UnavailablePort[]> {
   const unavailable: UnavailablePort[] = (await takeLostMeshPorts(context)).map(({ service, error }) => ({
     what: serviceOwner(service.id),
@@ -72,10 +72,7 @@ export async function takeLostPorts(context: CnmContext): Promise<readonly Unava
   return unavailable;
 }
 
-/**
- * Reserves the host ports in a sandbox's record. Returns the ports that other programs have taken, and remembers them
- * as lost.
- */
+/** Reserves a sandbox's recorded host ports. Returns the unavailable ones and marks them as lost. */
 function reserveRecordedPorts(context: CnmContext, { id, bindings }: SandboxRecord): readonly TakenPort[] {
   const lost = bindings.length === 0 ? [] : context.hostPorts.reserve(id, bindings);
   if (lost.length === 0) context.lostPorts.delete(id);

@@ -7,7 +7,7 @@ import type { LostPorts } from "../context.ts";
 
 const { accept, concat, ct, jump, match, meta, payload, priorities, reject, rules, set } = nftables;
 
-/** The taken ports on all addresses of a family, and those on one address. */
+/** Ports held by other processes: `any*` for wildcard binds, `ports*` for specific addresses. */
 const sets = {
   any4: { key: ["inet_proto", "inet_service"] },
   any6: { key: ["inet_proto", "inet_service"] },
@@ -28,7 +28,7 @@ const table: KernelObject = {
       input: {
         hook: { type: "filter", hook: "input", priority: priorities.filter - 1, policy: "accept" },
         rules: rules("inet", [
-          // The other program may be a client that got the port by chance.
+          // Allow replies: the other process may be a client that got this as its ephemeral port.
           [match(ct("direction"), "==", "reply"), accept],
           [match(meta("nfproto"), "==", "ipv4"), match(concat(...port), "in", set("any4")), jump("refuse")],
           [match(meta("nfproto"), "==", "ipv6"), match(concat(...port), "in", set("any6")), jump("refuse")],
@@ -43,19 +43,20 @@ const table: KernelObject = {
   },
 };
 
-/** Whether somebody else has the port. A port can also be lost because the host has no IPv6. */
+/** Whether another process holds the port. A port can also be lost because the host has no IPv6. */
 export function isTaken({ reason }: TakenPort): boolean {
   return reason.code === "PORT_IN_USE";
 }
 
-/** Returns the published ports of a sandbox or a service that other programs have taken. */
+/** Returns a sandbox's or service's published ports that other processes hold. */
 export function takenPortsOf(lostPorts: LostPorts, owner: Id): readonly TakenPort[] {
   return [...(lostPorts.get(owner)?.values() ?? [])].filter(isTaken);
 }
 
 /**
- * Returns the objects that keep all clients from another program that has taken a published port. NAT still leads most clients past
- * the program. The others would need weft's proxy. They are refused, so that they try the host's next address.
+ * Plans rules that keep clients away from a process that has taken over a published port. Most traffic is
+ * still NATed to the container. Connections that would need the userland proxy are rejected, so that clients
+ * fall back to the host's next address.
  */
 export function planTakenPort({ protocol, hostAddress, hostPort }: HostPort): readonly Wanted[] {
   const family = familyOf(hostAddress);

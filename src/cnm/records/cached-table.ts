@@ -2,7 +2,7 @@ import type { z } from "zod";
 import type { Id } from "../../core/index.ts";
 import { type StoreReader, Table, type Transaction } from "../../store/index.ts";
 
-/** A table of the store with a copy of its records in memory, from which plans are made. If they differ, the store is right. */
+/** A store table with an in-memory copy used for planning. The store is the source of truth. */
 export class CachedTable<R extends { readonly id: Id }> {
   readonly #stored: Table<R>;
   readonly #records = new Map<Id, R>();
@@ -12,12 +12,12 @@ export class CachedTable<R extends { readonly id: Id }> {
     this.#stored = new Table(name, schema);
   }
 
-  /** Loads all records from the store. Throws STORE for a record that does not fit the schema. */
+  /** Loads all records from the store. Throws STORE if one fails schema validation. */
   load(reader: StoreReader): void {
     for (const record of this.#stored.list(reader)) this.set(record);
   }
 
-  /** Rises with each change in memory. */
+  /** Incremented on every in-memory change. */
   get revision(): number {
     return this.#revision;
   }
@@ -39,20 +39,19 @@ export class CachedTable<R extends { readonly id: Id }> {
   }
 
   /**
-   * Writes a record in a transaction. Call {@link set} once the transaction is durable, to make the record visible.
-   *
-   * Throws INVALID_OPTION for a record that {@link load} would refuse.
+   * Writes a record in a transaction. Call {@link set} after the commit to make it visible. Throws
+   * INVALID_OPTION for a record that {@link load} would reject.
    */
   put(transaction: Transaction, record: R): void {
     this.#stored.put(transaction, record.id, record);
   }
 
-  /** Whether the record exists in the store, or in the view of a transaction. */
+  /** Whether the record exists in the given store or transaction. */
   isStored(reader: StoreReader, id: Id): boolean {
     return this.#stored.has(reader, id);
   }
 
-  /** Updates a record in a transaction. Does nothing if the record does not exist or `change` returns undefined. */
+  /** Updates a record in a transaction. A no-op if it is missing or `change` returns undefined. */
   change(transaction: Transaction, id: Id, change: (record: R) => R | undefined): void {
     const record = this.#stored.get(transaction, id);
     const changed = record === undefined ? undefined : change(record);
@@ -63,7 +62,7 @@ export class CachedTable<R extends { readonly id: Id }> {
     this.#stored.delete(transaction, id);
   }
 
-  /** Makes the store match the memory for one record. Deferred writes use this method, because their order may change. */
+  /** Persists a record's current in-memory state. Use for deferred writes, which may be reordered. */
   save(transaction: Transaction, id: Id): void {
     const record = this.get(id);
     if (record === undefined) this.delete(transaction, id);

@@ -1,16 +1,16 @@
 import { type Clock, isWeftError, type Unsubscribe, WeftError } from "../../core/index.ts";
 import type { Store, StoreChange, StoreEntry, StoreKey, StoreValue, Transaction } from "../../store/index.ts";
 
-/** How long a deferred write waits for a transaction to join, in ms. */
+/** How long a deferred write waits to piggyback on another transaction. */
 const delayMs = 200;
-/** The longest delay before a failed write is retried, in ms. */
+/** Maximum backoff before a failed write is retried. */
 const maxDelayMs = 10_000;
 
 type Write = (transaction: Transaction) => void;
 
 /**
- * A store with deferred writes, which no caller waits for. They are written in the next transaction, before its own
- * writes, and so need no commit of their own. Without a transaction they are written after a delay.
+ * A store that supports deferred, fire-and-forget writes. They piggyback on the next transaction, ahead of
+ * its own writes, which saves a commit. If no transaction comes along, they are flushed after a delay.
  */
 export class LazyStore implements Store {
   readonly #store: Store;
@@ -22,9 +22,9 @@ export class LazyStore implements Store {
   #failing = false;
 
   /**
-   * `onError` is called when a deferred write fails, but only for the first of several failures in a row. Failed writes
-   * are retried with the next transaction, or after an increasing delay. A write that throws by itself would throw
-   * again, so it is reported and dropped.
+   * `onError` is called when a deferred write fails, once per run of consecutive failures. Failed writes are
+   * retried with the next transaction or after a backoff. If the write callback itself throws, retrying won't
+   * help, so it is reported and dropped.
    */
   constructor(store: Store, clock: Clock, onError: (error: unknown) => void) {
     this.#store = store;
@@ -48,14 +48,14 @@ export class LazyStore implements Store {
     return this.#store.watch(prefix, listener);
   }
 
-  /** Like {@link Store.transact}, but also writes the deferred writes. If the transaction fails, they stay deferred. */
+  /** Like {@link Store.transact}, but also commits deferred writes. They are requeued on failure. */
   async transact<T>(work: (transaction: Transaction) => T): Promise<T> {
     const isAlone = this.#pending.length === 0;
     try {
       return await this.#withDeferred(work);
     } catch (error) {
       if (isAlone || !isWeftError(error, "DISK_FULL")) throw error;
-      // A full disk still takes deletions. Deferred additions must not hinder them.
+      // Deletions still work on a full disk, so don't let deferred inserts block them.
       return this.#store.transact(work);
     }
   }
@@ -81,10 +81,7 @@ export class LazyStore implements Store {
     }
   }
 
-  /**
-   * Like {@link Store.backup}, but first tries to write the deferred writes. Throws FEATURE_MISSING if the store cannot
-   * be backed up.
-   */
+  /** Tries to flush, then runs {@link Store.backup}. Throws FEATURE_MISSING if that is unsupported. */
   async backup(file: string): Promise<void> {
     await this.flush().catch(() => {}); // a backup to another disk must also work when this disk is full
     if (this.#store.backup === undefined)
@@ -96,20 +93,20 @@ export class LazyStore implements Store {
   }
 
   /**
-   * Defers a write. A crash can lose it, so it must only save work that a restart can repeat. On a full disk, later transactions can
-   * overtake it, so it must not write a value that may be out of date by then.
+   * Defers a write. A crash can lose it, so use it only for work that a restart can redo. On a full disk,
+   * later transactions may commit first, so it must not write a value that could be stale by then.
    */
   transactLater(write: Write): void {
     this.#pending.push(write);
     this.#startTimer();
   }
 
-  /** Writes the deferred writes. Resolves when they are durable. */
+  /** Commits all deferred writes. Resolves once they are durable. */
   async flush(): Promise<void> {
     if (this.#pending.length > 0) await this.#withDeferred(() => {});
   }
 
-  /** Deferred writes that the store refuses are reported and lost, as in a crash. */
+  /** Flushes and closes the store. Deferred writes that fail are reported and lost, as in a crash. */
   async close(): Promise<void> {
     await this.flush().catch((error: unknown) => this.#failed(error));
     this.#pending = [];
@@ -138,13 +135,13 @@ export class LazyStore implements Store {
   }
 }
 
-/** Runs all writes, and adds those that throw by themselves to `faulty`. Then it throws too, because they may have written a part. */
+/** Runs all writes, adding any that throw to `faulty`. If any did, throws to abort partial writes. */
 function writeAll(transaction: Transaction, writes: readonly Write[], faulty: Map<Write, unknown>): void {
   for (const write of writes) {
     try {
       write(transaction);
     } catch (error) {
-      if (isWeftError(error, "STORE")) throw error; // the store cannot be read, which is not the write's fault
+      if (isWeftError(error, "STORE")) throw error; // a store read error, not a bad write
       faulty.set(write, error);
     }
   }

@@ -11,8 +11,9 @@ import type { Operations } from "../operations.ts";
 import type { LazyStore } from "./lazy-store.ts";
 
 /**
- * Records of the embedding program, in a folder of the controller's store. They are backed up and purged together with
- * the controller's records. Keys are relative to the folder and have 1 to about 400 printable ASCII characters.
+ * Application data kept under a key prefix in the controller's store, and backed up and purged along with the
+ * controller's records. Keys are relative to the prefix and consist of 1 to about 400 printable ASCII
+ * characters.
  */
 export class OwnRecords implements StoreReader {
   readonly #records: FolderStore;
@@ -41,8 +42,8 @@ export class OwnRecords implements StoreReader {
   }
 
   /**
-   * Changes records in one transaction. Resolves when the changes are durable. `work` must be synchronous; if it
-   * throws, nothing is written. Throws CONTROLLER_CLOSED, STORE, DISK_FULL.
+   * Runs `work` in a transaction and resolves once it is durable. `work` must be synchronous; if it throws,
+   * nothing is written. Throws CONTROLLER_CLOSED, STORE or DISK_FULL.
    */
   transact<T>(work: (transaction: Transaction) => T): Promise<T> {
     return this.#operations.run(() => this.#records.transact(work), "own records");

@@ -25,34 +25,31 @@ import {
 const LifeState = z.enum(["creating", "ready", "deleting"]);
 export type LifeState = z.infer<typeof LifeState>;
 
-/** Settings by their names in Docker's daemon.json. */
+/** Default bridge settings, keyed as in Docker's daemon.json. */
 const BridgeSettings = mapOf(z.union([z.string(), z.number(), z.boolean()]));
 export type BridgeSettings = z.infer<typeof BridgeSettings>;
 
-/** A network: the user's options and what was allocated for it. */
+/** A stored network: user options and allocated resources. */
 export const NetworkRecord = recordOf({
   id: IdText,
   name: z.string(),
   driver: z.string(),
   state: LifeState,
-  /** Time of creation, in ms since 1970. */
+  /** Creation time (Unix time in ms). */
   created: z.number(),
-  /** Whether the network exists on this host only or in the whole cluster. */
+  /** Whether the network is host-local or cluster-wide. */
   scope: z.enum(["local", "global"]),
-  /** Whether containers that belong to no service may join the network. It only matters in a cluster. */
+  /** Whether standalone containers may join. Only relevant in a cluster. */
   attachable: z.boolean(),
-  /** Whether this is a configuration network: a set of options for other networks, without any object on the host. */
+  /** Whether this is a config-only network, which just stores options for other networks. */
   configOnly: z.boolean(),
-  /** The configuration network that the options come from. */
+  /** The config-only network that the options were inherited from. */
   configFrom: z.string().optional(),
-  /** The subnets in the options of a configuration network. */
+  /** The configured subnets of a config-only network. */
   subnets: arrayOf(SubnetConfig).optional(),
-  /**
-   * Set for weft's own networks `bridge`, `host` and `none`. Users cannot delete them or create others with these
-   * names.
-   */
+  /** Set for `bridge`, `host` and `none`, which cannot be deleted and whose names are reserved. */
   predefined: z.literal(true).optional(),
-  /** The daemon's settings that the network `bridge` was created with. */
+  /** The daemon settings that the default `bridge` network was created with. */
   settings: BridgeSettings.optional(),
   internal: z.boolean(),
   ipv4: z.boolean(),
@@ -62,16 +59,16 @@ export const NetworkRecord = recordOf({
   ipamDriver: z.string(),
   ipamOptions: mapOf(z.string()),
   pools: arrayOf(AllocatedPool),
-  /** The driver's result of createNetwork. Absent while an imperative driver has been called and has not answered. */
+  /** The result of the driver's createNetwork. Unset while an imperative driver call is pending. */
   answer: NetworkAnswer.optional(),
-  /** The host's own addresses in the network, while the routing mesh leads ports of this host into it, or while it is exposed. */
+  /** This host's addresses on the network. Set while the routing mesh uses it or it is exposed. */
   meshAddresses: arrayOf(InterfaceAddressText).optional(),
-  /** Set while the host's own programs get the network's names and VIPs. */
+  /** Set while the network's DNS names and VIPs are available to host processes. */
   exposed: z.literal(true).optional(),
 });
 export type NetworkRecord = z.infer<typeof NetworkRecord>;
 
-/** A private name (`alias`) that a sandbox has for the container called `name`, as with `docker run --link`. */
+/** A sandbox-private `alias` for the container `name`, as with `docker run --link`. */
 const LinkRecord = recordOf({
   alias: z.string(),
   name: z.string(),
@@ -79,8 +76,8 @@ const LinkRecord = recordOf({
 export type LinkRecord = z.infer<typeof LinkRecord>;
 
 /**
- * The terms on which weft hands an endpoint's link to a container engine. The engine moves the link into the sandbox, names it, and
- * gives it its addresses and default routes.
+ * Options for handing an endpoint's link over to a container engine. The engine moves the link into the
+ * sandbox, renames it, and configures its addresses and default routes.
  */
 const Handover = recordOf({
   /** Whether weft adds the IPv6 default route, because the engine does not. */
@@ -88,43 +85,42 @@ const Handover = recordOf({
 });
 export type Handover = z.infer<typeof Handover>;
 
-/** The connection of an endpoint to a sandbox. */
+/** An endpoint's attachment to a sandbox. */
 const JoinRecord = recordOf({
   sandbox: IdText,
-  /** The name of the interface in the sandbox. After a handover, it is empty unless the interface is up in the sandbox. */
+  /** The interface name inside the sandbox. For a handover, empty unless the interface is up there. */
   ifname: z.string(),
   handover: Handover.optional(),
-  /** The number of this join, counted per sandbox. The sandbox's hosts file lists the endpoints in this order. */
+  /** Per-sandbox join sequence number. Determines the order of entries in /etc/hosts. */
   order: z.number(),
   /** The endpoint with the highest priority provides the sandbox's default gateway. */
   priority: z.number(),
-  /** The sandbox's private names for other containers in the network. */
+  /** Sandbox-private aliases for other containers on the network. */
   links: arrayOf(LinkRecord).optional(),
-  /** The driver's result of join. Absent while an imperative driver has been called and has not answered. */
+  /** The result of the driver's join. Unset while an imperative driver call is pending. */
   answer: JoinAnswer.optional(),
-  /** Set while the sandbox takes connections for a service. */
+  /** Set while the sandbox is a service backend. */
   backend: withoutLimits(Backend).optional(),
-  /** Set while the endpoint leaves the sandbox. Its interface may still exist. */
+  /** Set while the endpoint is being disconnected. Its interface may still exist. */
   leaving: z.literal(true).optional(),
-  /** The sandbox's port bindings when the endpoint began to leave. */
+  /** The sandbox's port bindings at the start of the disconnect. */
   published: arrayOf(PortBinding).optional(),
   /**
-   * Only for imperative drivers: whether the driver knows that the endpoint provides the sandbox's default gateway.
-   * `pending`: the call has been recorded, and may or may not have been made. `programmed`: the call has succeeded.
+   * Imperative drivers only: whether the driver has been notified that this endpoint is the default gateway.
+   * `pending` means the call may or may not have been made, and `programmed` means it succeeded.
    */
   gatewayState: z.enum(["pending", "programmed"]).optional(),
 });
 export type JoinRecord = z.infer<typeof JoinRecord>;
 
-/** An address of an endpoint. */
 const AddressRecord = recordOf({
-  /** The pool that the address was allocated from; empty if the driver chose it, or if it is the network's gateway. */
+  /** The address's IPAM pool. Empty for a driver-assigned address or the network's gateway. */
   poolId: z.string(),
   address: InterfaceAddressText,
 });
 export type AddressRecord = z.infer<typeof AddressRecord>;
 
-/** An endpoint: a network's interface for one sandbox. */
+/** A stored endpoint, which attaches one sandbox to a network. */
 export const EndpointRecord = recordOf({
   id: IdText,
   network: IdText,
@@ -140,63 +136,61 @@ export const EndpointRecord = recordOf({
 });
 export type EndpointRecord = z.infer<typeof EndpointRecord>;
 
-/**
- * An endpoint on another host of the cluster, as that host told. It is recorded so that a restart of the daemon does not
- * interrupt connections.
- */
+/** An endpoint announced by another host. Persisted so that connections survive a daemon restart. */
 export const RemoteRecord = recordOf({
   ...RemoteEndpoint.unwrap().shape,
-  /** Absent unless weft itself plans the way to the endpoint. */
+  /** Set only if weft itself programs the data path to the endpoint. */
   macAddress: MacText.optional(),
-  /** Set for an entry of a driver's table. It comes and goes as an endpoint does, but has no names and no addresses. */
+  /** Set for a driver table entry, which is replicated like an endpoint but has no names or IPs. */
   entry: withoutLimits(TableEntry).optional(),
   id: IdText,
   network: IdText,
-  /** The id of the endpoint's host in the cluster. */
+  /** The ID of the node that hosts the endpoint. */
   node: IdText,
-  /** The names by which sandboxes in the network find the endpoint. A host's own address has none. */
+  /** The endpoint's DNS names. Empty for a node's own address. */
   names: arrayOf(z.string()),
-  /** Set if the endpoint belongs to a task of a service. */
+  /** Set if the endpoint belongs to a service task. */
   backend: withoutLimits(Backend).optional(),
-  /** Absent until the container's engine has told its labels, and for a host's own address. */
+  /** Unset until the engine reports the container's labels, and for a node's own address. */
   labels: withoutLimits(LabelDigests).optional(),
-  /** Set while the endpoint's host does not answer. Nobody finds the endpoint by name then. */
+  /** Set while the endpoint's host is unresponsive, which removes the endpoint from DNS. */
   silent: z.literal(true).optional(),
-  /** Set while the host's daemon is away. The endpoint answers, but its host learns of no new clients. */
+  /** Set while the host's daemon is down. The endpoint works, but its host can't learn new clients. */
   away: z.literal(true).optional(),
 });
 export type RemoteRecord = z.infer<typeof RemoteRecord>;
 
-/** A service on one network, with what this host has done for it. */
+/** A service on one network, with its state on this host. */
 export const HostServiceRecord = recordOf({
   ...VirtualService.unwrap().shape,
-  /** Those of the ports that this host has opened. They stay the service's, even if another program takes them during a restart. */
+  /** The ports opened on this host. Kept even if another process takes them during a restart. */
   open: arrayOf(OpenMeshPort),
   /**
-   * Set while the tasks of a removed service are stopping. Its names, VIPs and ports may already belong to another service, so the
-   * host keeps only what established connections need: its place in the mesh, the NAT hooks, and the tasks' return path.
+   * Set while a removed service's tasks are stopping. Its names, VIPs and ports may already belong to another
+   * service, so the host keeps only what established connections need: mesh membership, the NAT hooks, and
+   * the tasks' return path.
    */
   isDraining: z.literal(true).optional(),
 });
 export type HostServiceRecord = z.infer<typeof HostServiceRecord>;
 
 /**
- * The policies of one network. They name their network, and outlast it. So a network that is removed and created again is never
- * open.
+ * One network's policies. They refer to the network by name and outlive it, so a recreated network is never
+ * left unprotected.
  */
 export const PolicyRecord = recordOf({
-  /** It follows from the scope and the name. */
+  /** Derived from the scope and network name. */
   id: IdText,
   scope: z.enum(["local", "global"]),
   network: z.string(),
-  /** See PolicyScene. */
+  /** A per-host number that identifies the network in policy rules. See `PolicyScene`. */
   number: z.number(),
-  /** In the order of their names. */
+  /** Sorted by name. */
   policies: arrayOf(withoutLimits(Policy)),
 });
 export type PolicyRecord = z.infer<typeof PolicyRecord>;
 
-/** A container's labels, by who has chosen them. */
+/** A container's labels, split into user-supplied and inherited from the image. */
 const ContainerLabels = recordOf({ given: mapOf(z.string()), ofImage: mapOf(z.string()) });
 export type ContainerLabels = z.infer<typeof ContainerLabels>;
 
@@ -207,7 +201,7 @@ const HostEntry = recordOf({
 });
 export type HostEntry = z.infer<typeof HostEntry>;
 
-/** A sandbox: the network namespace and the files of one container. */
+/** A stored sandbox: one container's network namespace and network config files. */
 export const SandboxRecord = recordOf({
   id: IdText,
   containerId: z.string(),
@@ -216,42 +210,42 @@ export const SandboxRecord = recordOf({
   domainName: z.string(),
   /** Whether the sandbox uses the host's network namespace. */
   hostNetns: z.boolean(),
-  /** Path of an existing network namespace that the sandbox uses. Absent: weft creates one. */
+  /** Path of an existing network namespace to use. If unset, weft creates one. */
   externalNetns: z.string().optional(),
-  /** The identity of `externalNetns`. No other namespace ever has it, not even after a reboot. */
+  /** Uniquely identifies `externalNetns`, even across reboots. */
   externalIdentity: z.string().optional(),
   /**
-   * Set if a container engine takes the links of all endpoints by a {@link Handover}, and has a resolver of its own in the
-   * namespace. The engine may create `externalNetns` later. Until then, there is no `externalIdentity`.
+   * Set if a container engine takes over all endpoint links via {@link Handover} and runs its own resolver in
+   * the namespace. The engine may create `externalNetns` later; until then, `externalIdentity` is unset.
    */
   handover: z.literal(true).optional(),
-  /** Whether the network namespace belongs to another user namespace than the host's: weft's, or that of `externalNetns`. */
+  /** Whether a non-host user namespace (weft's or an external one) owns the network namespace. */
   userNamespace: z.boolean().optional(),
-  /** Sysctls of the sandbox's network namespace, by their paths below /proc/sys. */
+  /** Sysctls for the sandbox's network namespace, keyed by path under /proc/sys. */
   sysctls: mapOf(z.string()),
   extraHosts: arrayOf(HostEntry),
   dns: arrayOf(AddressText),
-  /** The addresses in the container's `--dns` and `--add-host` that its engine serves. weft only keeps new subnets off them. */
+  /** `--dns` and `--add-host` addresses handled by the engine. Recorded so new subnets avoid them. */
   machines: arrayOf(AddressText).optional(),
   dnsSearch: arrayOf(z.string()),
   dnsOptions: arrayOf(z.string()),
-  /** The content of the host's resolv.conf when it was last read. */
+  /** The last known contents of the host's resolv.conf. */
   hostResolvConf: z.string(),
   /** Whether the sandbox's loopback interface had IPv6 when the sandbox was created. */
   ipv6: z.boolean(),
   /** The ports to publish, as the user specified them. */
   ports: arrayOf(PortSpec),
-  /** The host's ports that were allocated for them. */
+  /** The host ports allocated for `ports`. */
   bindings: arrayOf(PortBinding),
-  /** Policies select the sandbox by them. Absent until the container's engine has told them. */
+  /** Labels for policy selectors. Unset until the container engine reports them. */
   labels: ContainerLabels.optional(),
-  /** The port on Docker's gateway bridge that Docker has given the sandbox, with the addresses that it had at first. */
+  /** The sandbox's port on Docker's gateway bridge, with its initial addresses. */
   gatewayPort: recordOf({ link: z.string(), mac: MacText, addresses: arrayOf(AddressText) }).optional(),
-  /** The host's ports that the container's engine publishes by itself. */
+  /** Host ports published by the container engine instead of weft. */
   engineBindings: arrayOf(PortBinding).optional(),
-  /** The names of the engine's own networks that the container is on. */
+  /** Names of the engine-managed networks that the container is also on. */
   engineNetworks: arrayOf(z.string()).optional(),
-  /** The port at 127.0.0.11 in the sandbox on which the resolver listens. */
+  /** The port that the resolver listens on at 127.0.0.11 inside the sandbox. */
   dnsPort: z.number(),
 });
 export type SandboxRecord = z.infer<typeof SandboxRecord>;

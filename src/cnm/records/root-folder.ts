@@ -13,7 +13,7 @@ import {
 import { type CheckedStore, checkStore, hasDatabase, restoreStore } from "../../store/index.ts";
 import { schema } from "./schema.ts";
 
-/** The paths of a controller's files, below its root folder. */
+/** The layout of a controller's root directory. */
 export class RootPaths {
   readonly root: string;
 
@@ -21,12 +21,11 @@ export class RootPaths {
     this.root = root;
   }
 
-  /** The folder of the store. */
   get store(): string {
     return join(this.root, "store");
   }
 
-  /** The lock file of the controller that uses the root folder. */
+  /** The lock file that gives one controller exclusive use of the root directory. */
   get lock(): string {
     return join(this.root, "lock");
   }
@@ -41,35 +40,34 @@ export class RootPaths {
   }
 
   /**
-   * The folder of the sandboxes' hosts, resolv.conf and hostname files. It is on disk and not in {@link run}, because
-   * sandboxes can write to these files and could fill the host's memory.
+   * Holds each sandbox's hosts, resolv.conf and hostname files. Kept on disk instead of in {@link run},
+   * because containers can write to these files and could exhaust the host's memory.
    */
   get fileFolder(): string {
     return join(this.root, "files");
   }
 
   /**
-   * The bind mount of a sandbox's namespace. Its name is the first 12 digits of the id, as in Docker (moby:
-   * daemon/libnetwork/osl/namespace_linux.go, GenerateKey).
+   * The bind mount for a sandbox's namespace, named after the first 12 characters of its ID as in Docker
+   * (moby: daemon/libnetwork/osl/namespace_linux.go, GenerateKey).
    */
   netns(sandbox: Id): NetnsRef {
     return join(this.netnsFolder, shortId(sandbox));
   }
 
-  /** Returns the path of one of a sandbox's files. */
   file(sandbox: Id, name: "hosts" | "resolv.conf" | "hostname"): string {
     return join(this.fileFolder, shortId(sandbox), name);
   }
 }
 
-/** The locks that prevent a second controller. */
+/** The locks that prevent a second controller from starting. */
 export interface ControllerLock {
   close(): void;
 }
 
 /**
- * Locks the root folder and the host's network namespace for this process. Throws CONTROLLER_RUNNING, with the other
- * process's id, if another controller has one of them.
+ * Locks the root directory and the host network namespace. Throws CONTROLLER_RUNNING, with the holder's PID,
+ * if either is already locked.
  */
 export function lockController(paths: RootPaths, netnsPath: string): ControllerLock {
   const lock = lockRoot(paths);
@@ -119,8 +117,8 @@ function lockNamespace(netnsPath: string): number {
 }
 
 /**
- * Reads and checks all records of a root folder or of a backup file, without changing them. A controller may be using
- * the folder. Throws SCHEMA_NEWER, and STORE with advice on what to do.
+ * Validates all records in a root directory or backup file. Read-only, so it is safe while a controller is
+ * running. Throws SCHEMA_NEWER, or STORE with recovery advice.
  */
 export function checkRecords(
   where: { readonly root: string } | { readonly backup: string },
@@ -128,15 +126,15 @@ export function checkRecords(
   return checkStore({ path: "root" in where ? new RootPaths(where.root).store : where.backup, schema });
 }
 
-/** Whether a root folder has records, intact or damaged. Throws if the file cannot be accessed. */
+/** Whether a root directory has a database, even a corrupt one. Throws if it is inaccessible. */
 export function hasRecords(root: string): boolean {
   return hasDatabase(new RootPaths(root).store);
 }
 
 /**
- * Replaces the records of a root folder by those of a backup. The next controller that opens the folder makes the host
- * match them. The former records are kept as `store/data.mdb.former`. Throws CONTROLLER_RUNNING if a controller uses
- * the folder, STORE, SCHEMA_NEWER or DISK_FULL; then nothing was changed.
+ * Restores a root directory's records from a backup. The next controller to open it reconciles the host with
+ * them. The old database is kept as `store/data.mdb.former`. Throws CONTROLLER_RUNNING, STORE, SCHEMA_NEWER
+ * or DISK_FULL without changing anything.
  */
 export async function restoreRecords(backup: string, root: string): Promise<CheckedStore> {
   const paths = new RootPaths(root);

@@ -29,7 +29,7 @@ class LifecycleTable<R extends { readonly id: Id; readonly state: LifeState }> e
     );
   }
 
-  /** Writes a record that is being deleted as it is in memory, unless the store has it no longer. */
+  /** Persists the in-memory copy of a `deleting` record, unless it is already gone from the store. */
   putDeleting(transaction: Transaction, id: Id): void {
     const record = this.get(id);
     if (record?.state === "deleting") this.change(transaction, id, () => record);
@@ -47,7 +47,7 @@ class EndpointTable extends LifecycleTable<EndpointRecord> {
   }
 }
 
-/** The endpoints on other hosts, with an index by network, address and MAC address. */
+/** Endpoints on other hosts, indexed by network, IP and MAC address. */
 class RemoteTable extends CachedTable<RemoteRecord> {
   readonly #ofNetwork = new Map<Id, Map<IpAddress | MacAddress | Id, Id>>();
 
@@ -66,13 +66,13 @@ class RemoteTable extends CachedTable<RemoteRecord> {
     super.remove(id);
   }
 
-  /** Returns the remote endpoints of a network. */
+  /** Returns a network's remote endpoints. */
   of(network: Id): readonly RemoteRecord[] {
     const ids = new Set(this.#ofNetwork.get(network)?.values());
     return [...ids].flatMap((id) => this.get(id) ?? []);
   }
 
-  /** Returns the remote endpoints of a network that have one of the endpoint's addresses, or its MAC address. */
+  /** Returns the network's remote endpoints that share an IP or MAC address with `endpoint`. */
   sharing(network: Id, endpoint: Pick<RemoteRecord, "addresses" | "macAddress">): readonly RemoteRecord[] {
     const index = this.#ofNetwork.get(network);
     if (index === undefined) return [];
@@ -91,7 +91,7 @@ function keysOf({ addresses, macAddress }: Pick<RemoteRecord, "addresses" | "mac
   return macAddress === undefined ? addresses : [...addresses, macAddress];
 }
 
-/** All records, with indexes by name and by sandbox. */
+/** All records, indexed by name and by sandbox. */
 export class Tables {
   readonly networks = new LifecycleTable("networks", NetworkRecord);
   readonly endpoints = new EndpointTable("endpoints", EndpointRecord);
@@ -104,7 +104,7 @@ export class Tables {
   readonly #ofNetwork = new Map<Id, Map<string, Id>>();
   readonly #ofSandbox = new Map<Id, Set<Id>>();
 
-  /** Rises with each change of any record in memory. */
+  /** Increases whenever any in-memory record changes. */
   get revision(): number {
     const all = [this.networks, this.endpoints, this.sandboxes, this.remotes, this.services, this.policies];
     return all.reduce((sum, { revision }) => sum + revision, 0);
@@ -135,7 +135,7 @@ export class Tables {
     this.#networkNames.delete(name);
   }
 
-  /** Reserves a container id for a sandbox. Throws SANDBOX_EXISTS. */
+  /** Reserves a container ID for a sandbox. Throws SANDBOX_EXISTS. */
   claimContainer(containerId: string, id: Id): void {
     const words = `a sandbox for container ${containerId} already exists`;
     refuseTaken(this.#containers, containerId, "SANDBOX_EXISTS", words);
@@ -165,7 +165,7 @@ export class Tables {
     if (names?.size === 0) this.#ofNetwork.delete(network);
   }
 
-  /** Makes an endpoint's record visible, and updates the index by sandbox. */
+  /** Updates an endpoint's in-memory record and the sandbox index. */
   setEndpoint(record: EndpointRecord): void {
     this.#unindexSandbox(record.id);
     this.endpoints.set(record);
@@ -177,12 +177,12 @@ export class Tables {
     this.endpoints.remove(id);
   }
 
-  /** Returns the ids of the network's endpoints by name, without those that are being deleted. */
+  /** Returns a network's endpoint IDs keyed by name, excluding endpoints being deleted. */
   endpointsOf(network: Id): ReadonlyMap<string, Id> {
     return this.#ofNetwork.get(network) ?? new Map();
   }
 
-  /** Returns the endpoints in a sandbox in the order in which they joined, without those that are leaving. */
+  /** Returns a sandbox's endpoints in join order, excluding those being disconnected. */
   endpointsIn(sandbox: Id): readonly EndpointRecord[] {
     const ids = [...(this.#ofSandbox.get(sandbox) ?? [])];
     const records = ids.flatMap((id) => {
@@ -200,23 +200,23 @@ export class Tables {
   }
 
   /**
-   * Finds a network by exact id, by name, or by unique id prefix, in this order, as Docker does. Throws
-   * NETWORK_NOT_FOUND, AMBIGUOUS_ID.
+   * Finds a network by exact ID, then name, then unique ID prefix, as Docker does. Throws NETWORK_NOT_FOUND
+   * or AMBIGUOUS_ID.
    */
   findNetwork(nameOrId: string): NetworkRecord {
     const id = this.#findId(nameOrId, this.networks, this.#networkNames);
-    // Docker accepts `default` as another name for the network `bridge`.
+    // Docker accepts `default` as an alias for `bridge`.
     const other = nameOrId === "default" ? this.predefined("bridge") : undefined;
     const record = id === undefined ? other : this.networks.get(id);
     if (record === undefined || record.state === "deleting") {
-      // The user may not have named this network at all, because it is the default.
+      // `bridge` is the default, so the user may not have asked for it explicitly.
       const advice = nameOrId === "bridge" ? ": name another network, or see weft doctor" : "";
       throw new WeftError("NETWORK_NOT_FOUND", `network ${nameOrId} not found${advice}`);
     }
     return record;
   }
 
-  /** Finds a sandbox by sandbox id, container id or unique id prefix. Throws SANDBOX_NOT_FOUND, AMBIGUOUS_ID. */
+  /** Finds a sandbox by ID, container ID or unique ID prefix. Throws SANDBOX_NOT_FOUND, AMBIGUOUS_ID. */
   findSandbox(idOrContainer: string): SandboxRecord {
     const id = this.#findId(idOrContainer, this.sandboxes, this.#containers);
     const record = id === undefined ? undefined : this.sandboxes.get(id);
@@ -226,7 +226,7 @@ export class Tables {
     return record;
   }
 
-  /** Finds an endpoint of a network by id, name or unique id prefix. Throws ENDPOINT_NOT_FOUND, AMBIGUOUS_ID. */
+  /** Finds an endpoint by ID, name or unique ID prefix. Throws ENDPOINT_NOT_FOUND or AMBIGUOUS_ID. */
   findEndpoint(network: NetworkRecord, nameOrId: string): EndpointRecord {
     const names = this.endpointsOf(network.id);
     const id =
@@ -270,7 +270,7 @@ export class Tables {
   }
 }
 
-/** Throws an error with `code` and `words` if `name` is one of `names`. Names that DNS does not distinguish are equal. */
+/** Throws if `name` is already in `names`, ignoring case as DNS does. */
 function refuseTaken(names: ReadonlyMap<string, Id>, name: string, code: ErrorCode, words: string): void {
   const taken = sameName(names.keys(), name);
   if (taken !== undefined) throw new WeftError(code, taken === name ? words : `${words}, as ${taken}`);

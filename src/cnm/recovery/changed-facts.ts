@@ -6,8 +6,8 @@ import { endpointPlan, networkPlan } from "../plans.ts";
 import type { EndpointRecord, NetworkRecord } from "../records/records.ts";
 
 /**
- * Asks the drivers whether host facts in the networks' records have changed, such as the MTU of a parent link, and
- * records the new ones. Does not change any plan. Throws KernelError if the host cannot be read, and STORE.
+ * Has the drivers refresh the host facts stored in network records, such as a parent link's MTU, and persists
+ * any changes. Plans are not updated. Throws STORE, or KernelError if the host cannot be read.
  */
 export async function recordChangedFacts(context: CnmContext): Promise<void> {
   await record(context, changedNetworks(context));
@@ -23,33 +23,34 @@ async function record({ tables, store }: CnmContext, changed: readonly NetworkRe
 }
 
 /**
- * Like {@link recordChangedFacts}, but also updates what the networks and their endpoints want. It does not change the
- * host: the differences become drift. Networks that share a link are updated together, because they must want the same
- * settings for it.
+ * Like {@link recordChangedFacts}, but also updates the desired state of the networks and their endpoints.
+ * The host is not modified, so differences show up as drift. Networks that share a link are updated together,
+ * because they must agree on its settings.
  */
 export async function stageChangedFacts(context: CnmContext): Promise<void> {
   await updateChanged(context, "later");
 }
 
 /**
- * Updates the facts of a network before an endpoint joins it, if they may have changed unnoticed. Otherwise the kernel
- * would refuse the endpoint's interface, for example after the parent's MTU has changed. Changes of the networks' own
- * links, such as a VLAN link, are applied to the host; the links of other endpoints are left to the next repair. The
- * caller must hold no lock. Returns undefined if nothing has changed, so that the caller does not have to wait. Throws
- * KernelError if the host cannot be read, and STORE.
+ * Refreshes a network's host facts before an endpoint joins, in case a change was missed. Otherwise the
+ * kernel could reject the new interface, for example after the parent's MTU changed. The network's own links,
+ * such as a VLAN link, are updated immediately; other endpoints' links wait for the next repair.
+ *
+ * The caller must not hold any locks. Returns undefined if nothing changed, so the caller can skip the await.
+ * Throws STORE, or KernelError if the host cannot be read.
  */
 export function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> | undefined {
   const network = context.tables.networks.get(id);
   if (network === undefined || network.configOnly || network.answer === undefined) return undefined;
   const driver = driverOf(context, network.driver);
-  // A network that spans hosts comes to this host with its first endpoint. All other networks without a parent link are
-  // updated when the host's links change.
+  // A multi-host network is only set up on this host when its first endpoint joins. Other networks without a
+  // parent link are refreshed whenever the host's links change.
   const isComing = driver.capabilities.scope === "global" && !isOnHost(context, id);
   if (!isComing && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return undefined;
   return withChangedFacts(context, network) === undefined ? undefined : updateChanged(context, "now");
 }
 
-/** Whether to apply the changes of the networks' own links to the host now, or leave them to the next repair. */
+/** Whether to update the networks' own links immediately or leave them to the next repair. */
 type When = "now" | "later";
 
 async function updateChanged(context: CnmContext, when: When): Promise<void> {
@@ -58,16 +59,16 @@ async function updateChanged(context: CnmContext, when: When): Promise<void> {
     done = await updateWithLocks(context, new Set(changedNetworks(context).map(({ id }) => id)), when);
 }
 
-/** The lock for calls that create networks of native drivers. Each of them checks all existing networks. */
+/** Serializes network creation by built-in drivers, since each call checks all existing networks. */
 export const nativeDriversLock = "native drivers";
 
-/** Updates the given networks while it holds their locks. Returns false if other networks have changed too. */
+/** Updates the given networks under their locks. Returns false if other networks also changed. */
 async function updateWithLocks(context: CnmContext, ids: ReadonlySet<Id>, when: When): Promise<boolean> {
   if (ids.size === 0) return true;
   const { locks } = context;
-  // This lock is taken last. While it is held, nobody can create another network that shares a link with these.
+  // Innermost lock. It prevents the creation of another network that shares a link with these.
   let work = () => locks.run(nativeDriversLock, () => updateLocked(context, ids, when));
-  // All code that takes several locks of networks takes them in the order of the ids.
+  // Always acquire multiple network locks in ID order to avoid deadlock.
   for (const id of [...ids].sort().reverse()) {
     const inner = work;
     work = () => locks.run(networkOwner(id), inner);
@@ -86,7 +87,7 @@ async function updateLocked(context: CnmContext, locked: ReadonlySet<Id>, when: 
       .flatMap(({ id }) => joinedEndpoints(context, id))
       .map((endpoint) => [endpointOwner(endpoint.id), endpointPlan(context, endpoint)]);
   await context.reconciler.stageAfterPending(() => new Map([...own(), ...joined()]));
-  // A failure leaves drift. The endpoint that joins then gets an error of its own.
+  // A failure here shows up as drift, and the joining endpoint gets its own error.
   if (when === "now") await context.reconciler.change(new Map(own())).catch(() => {});
   return true;
 }
@@ -95,7 +96,7 @@ function changedNetworks(context: CnmContext): readonly NetworkRecord[] {
   return [...context.tables.networks.all()].flatMap((network) => withChangedFacts(context, network) ?? []);
 }
 
-/** Returns the network with its driver's new facts, or undefined if they have not changed. */
+/** Returns the network record with refreshed host facts, or undefined if they are unchanged. */
 function withChangedFacts(context: CnmContext, network: NetworkRecord): NetworkRecord | undefined {
   if (network.state === "deleting" || network.configOnly || network.answer === undefined) return undefined;
   const answer = driverOf(context, network.driver).refreshAnswer?.(driverNetwork(network));

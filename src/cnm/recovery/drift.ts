@@ -4,15 +4,15 @@ import type { PortBinding } from "../../ports/index.ts";
 import type { Drift, PlannedObject, Reconciler, Synced } from "../../reconciler/index.ts";
 import { type CnmContext, nameOfOwner, sandboxOwner, serviceOwner } from "../context.ts";
 
-/** A difference between the host and the records. */
+/** A difference between the host's actual and desired state. */
 export type HostDrift = (Drift | GoneLink | TakenPortDrift) & {
-  /** Whose object it is: `network front`, `sandbox web`, `web on front`. Empty for what the whole host shares. */
+  /** The object's owners, such as `network front` or `web on front`. Empty for host-wide objects. */
   readonly usedBy: readonly string[];
   /** IDs of the endpoints that use the object. */
   readonly endpoints?: readonly string[];
 };
 
-/** A missing host link that networks are built on. weft did not create it and cannot restore it. */
+/** A missing parent interface. weft did not create it and cannot restore it. */
 export interface GoneLink {
   readonly drift: "interface gone";
   /** The identity of the link, such as `link host eth0`. */
@@ -20,7 +20,7 @@ export interface GoneLink {
   readonly wanted: LinkObject;
 }
 
-/** The drift of a published port that another program has taken. */
+/** A published port that another process has taken over. */
 export interface TakenPortDrift {
   readonly drift: "port taken";
   /** The host port, such as `0.0.0.0:80/tcp`. */
@@ -28,7 +28,7 @@ export interface TakenPortDrift {
   readonly wanted: PortBinding;
 }
 
-/** Adds who uses the objects. Reports missing links that weft cannot create as `interface gone`, before all other drift. */
+/** Annotates drift with its owners. Missing parent interfaces come first, as `interface gone`. */
 export function hostDrifts(context: CnmContext, drifts: readonly Drift[]): readonly HostDrift[] {
   const gone: HostDrift[] = [];
   const rest: HostDrift[] = [];
@@ -68,8 +68,8 @@ function usersOf(context: CnmContext, identity: Identity): readonly string[] {
 }
 
 /**
- * Says what had happened to objects, such as `web on front: link deleted`. Leaves out what was deleted with something
- * else: the addresses of a link, the elements of a table.
+ * Describes each drift, such as `web on front: link deleted`. Omits objects that were deleted along with
+ * their parent, such as a link's addresses or a table's elements.
  */
 export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): readonly string[] {
   const missing = new Set(
@@ -84,7 +84,7 @@ export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): r
   return [...new Set(texts)];
 }
 
-/** Names an object for people, and whose it is: `web on front: address eth0 10.2.0.2/16`. */
+/** Formats an object and its owner for display: `web on front: address eth0 10.2.0.2/16`. */
 export function describeObject(context: CnmContext, identity: Identity, object: PlannedObject): string {
   const [user, ...others] = usersOf(context, identity);
   const full =
@@ -105,16 +105,14 @@ export function describeObject(context: CnmContext, identity: Identity, object: 
   }
 }
 
-/** A difference that could not be repaired. */
+/** Drift that could not be repaired. */
 export interface Unrepaired {
   /** The identity of an object, such as `link host eth0`, or of an owner. */
   readonly what: string;
   readonly error: unknown;
 }
 
-/**
- * Returns everything that a sync could not repair: first the failed steps, then the objects that could not be tried.
- */
+/** Lists what a sync could not repair: failed steps first, then objects that were skipped. */
 export function listUnrepaired(
   { failures, unrepaired }: Pick<Synced, "failures" | "unrepaired">,
   { desired }: Pick<Reconciler, "desired">,

@@ -15,28 +15,28 @@ import { endpointPlan, networkPlan, portsPlan, sandboxPlan } from "../plans.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { finishSandboxLater } from "../sandboxes/sandbox.ts";
 
-/** The lock for making the whole host match the records. Starts and repairs take it. */
+/** Serializes full host reconciliation, which runs at startup and during repairs. */
 export const hostLock = "host";
 
-/** The deletion of a network, endpoint or sandbox, or an endpoint's leave, that a crash or a refusal interrupted. */
+/** A network, endpoint or sandbox deletion, or a disconnect, interrupted by a crash or an error. */
 interface InterruptedRemoval {
-  /** The owners of the objects to remove, which are also the keys of the background work. */
+  /** Owner IDs of the objects to remove. Also used as background job keys. */
   readonly owners: readonly string[];
   /** The plans that the owners had before the removal. */
   readonly wanted: Changes;
-  /** Ends the removal in the background, once `removed` resolves. */
+  /** Finishes the removal in the background once `removed` resolves. */
   readonly end: (removed: Promise<void>) => void;
 }
 
-/** A sync of the host that also resumed interrupted removals. */
+/** The result of a host sync that also resumed interrupted removals. */
 export interface Resumed extends Synced {
-  /** The keys of the background work that ends the removals. */
+  /** Keys of the background jobs that are finishing the removals. */
   readonly ending: readonly string[];
 }
 
 /**
- * Makes the host match the records, and resumes interrupted removals, except those that background work is
- * still completing. The caller holds {@link hostLock}.
+ * Reconciles the host with the records and resumes interrupted removals, except those still running in the
+ * background. The caller must hold {@link hostLock}.
  */
 export async function resume(
   context: CnmContext,
@@ -47,7 +47,7 @@ export async function resume(
   );
   const interrupted = removals.map(({ wanted }) => wanted);
   const synced = await context.reconciler.sync({ ...options, interrupted });
-  // A lost IPsec state must not come back with its key, so the cluster has to make a new one.
+  // A lost IPsec state must not be recreated with the same key, so the cluster has to rekey.
   if (synced.unrepaired.some((one) => context.reconciler.desired.get(one)?.object.kind === "ipsec-state"))
     context.events.emit({ event: "states-lost" });
   for (const [i, { end }] of removals.entries()) {
@@ -57,7 +57,7 @@ export async function resume(
   return { ...synced, ending: removals.flatMap(({ owners }) => owners) };
 }
 
-/** The interrupted removals in the order in which they must end: a network after its endpoints. */
+/** Lists interrupted removals in the order they must finish: endpoints before their network. */
 function interruptedRemovals(context: CnmContext): readonly InterruptedRemoval[] {
   const { networks, endpoints, sandboxes } = context.tables;
   const separate: EndpointRecord[] = [];
@@ -137,7 +137,7 @@ function networkRemoval(context: CnmContext, network: NetworkRecord): Interrupte
   };
 }
 
-/** Returns a former plan. If the records allow no plan, it was never applied, and there is nothing to remove. */
+/** Recomputes an old plan. If planning fails, it was never applied, so there is nothing to remove. */
 function planOrNothing(plan: () => readonly Wanted[]): readonly Wanted[] {
   try {
     return plan();

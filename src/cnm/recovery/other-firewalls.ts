@@ -4,15 +4,13 @@ import { hostNetns } from "../../kernel/index.ts";
 import type { Changes, OwnerId, Wanted } from "../../reconciler/index.ts";
 import type { CnmContext } from "../context.ts";
 
-/** Prefix of the owners of host-wide objects, which all networks need together. */
+/** Owner ID prefix for host-wide objects shared by all networks. */
 const hostOwners = "host:";
 
-/**
- * Sysctls that apply the IP firewall rules to bridged frames. They exist only while the module br_netfilter is loaded.
- */
+/** Sysctls that apply IP firewall rules to bridged frames. Present only with br_netfilter loaded. */
 const bridgeNetfilterKeys = ["net/bridge/bridge-nf-call-iptables", "net/bridge/bridge-nf-call-ip6tables"];
 
-/** Detects the firewalls of other programs on the host. Throws KernelError. */
+/** Detects third-party firewalls on the host. Throws KernelError. */
 export function detectFirewalls(context: CnmContext): void {
   const { facts, otherFirewalls, keepBridgeNetfilter } = context;
   otherFirewalls.chains = facts.foreignForwardChains();
@@ -22,12 +20,15 @@ export function detectFirewalls(context: CnmContext): void {
     alone && !keepBridgeNetfilter ? bridgeNetfilterKeys.filter((key) => facts.sysctl(key) !== undefined) : [];
 }
 
-/** Whether the host's bridges to its network differ from those that were last detected. Throws KernelError. */
+/** Whether the host's uplink bridges changed since they were last detected. Throws KernelError. */
 export function haveUplinksChanged(context: CnmContext): boolean {
   return !deepEqual(uplinkBridgesOf(context), context.otherFirewalls.uplinkBridges);
 }
 
-/** The host's bridges to its network matter only to a rule that accepts weft's mark. In iptables-legacy, the admin adds this rule. */
+/**
+ * Uplink bridges only matter if another firewall has a rule that accepts weft's packet mark. With
+ * iptables-legacy, the administrator adds that rule.
+ */
 export function needsUplinks({ facts, otherFirewalls }: CnmContext): boolean {
   return otherFirewalls.chains.some(({ acceptIn }) => acceptIn !== undefined) || facts.usesLegacyIptables();
 }
@@ -37,14 +38,14 @@ function uplinkBridgesOf(context: CnmContext): readonly string[] {
 }
 
 /**
- * Returns the host-wide objects that weft needs because of other firewalls, while it has a network whose traffic the
- * host forwards:
+ * Plans the host-wide objects needed to coexist with other firewalls while the host forwards traffic for any
+ * network:
  *
- * - an accept rule before each catch-all of another firewall for forwarded packets. Each rule has an owner of its own,
- *   because a chain can refuse changes.
- * - the host's own bridges to its network. These rules accept no new connection to any other bridge.
- * - the bridges that an old Docker has left open.
- * - bridge-nf-call-iptables turned off, if no other firewall might need it. weft's own isolation does not.
+ * - An accept rule ahead of each catch-all forward rule. Each has its own owner, since a chain may reject
+ *   changes.
+ * - The host's uplink bridges. The accept rules allow no new connections to any other bridge.
+ * - The bridges that older Docker versions leave open.
+ * - bridge-nf-call-iptables=0, unless another firewall might need it. weft's own isolation does not.
  */
 export function firewallChange(context: CnmContext): Changes {
   const { chains, uplinkBridges, idleBridgeNetfilter, owners } = context.otherFirewalls;
@@ -79,12 +80,12 @@ export async function applyFirewallChange(context: CnmContext): Promise<void> {
     } catch (error) {
       if (!otherFirewalls.refused.has(owner)) events.emit({ event: "follow-failed", what: owner, error });
       otherFirewalls.refused.add(owner); // retried with the next change, but reported only once
-      otherFirewalls.owners.add(owner); // even if it wants nothing: its objects could not be removed
+      otherFirewalls.owners.add(owner); // even with an empty plan: its objects weren't removed
     }
   }
 }
 
-/** Whether there is a network whose traffic the host forwards, or the host is a relay of WireGuard. */
+/** Whether the host forwards traffic for any network or acts as a WireGuard relay. */
 function forwards({ tables, drivers, cluster }: CnmContext): boolean {
   for (const { state, driver } of tables.networks.all())
     if (state !== "deleting" && drivers.get(driver)?.capabilities.forwards === true) return true;

@@ -5,7 +5,7 @@ import { listUnrepaired, type Unrepaired } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
 import { applyFirewallChange, detectFirewalls } from "./other-firewalls.ts";
 
-/** Makes the host match the records, and retries deletions that failed. Returns everything that is still wrong. */
+/** Reconciles the host with the records and retries failed deletions. Returns remaining problems. */
 export async function repairHost(context: CnmContext): Promise<readonly Unrepaired[]> {
   const { background, locks, operations } = context;
   const [lost, synced] = await operations.run(async () => {

@@ -10,9 +10,9 @@ import { type CnmContext, networkOwner } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
 /**
- * Requests the pools and addresses of all networks again, for an IPAM driver that forgets them when it ends
- * (requiresRequestReplay). What the driver refuses is reported as an event: it may not have forgotten. Throws
- * PLUGIN_UNREACHABLE.
+ * Replays all pool and address requests to an IPAM driver that loses its state on restart
+ * (requiresRequestReplay). Rejections are only reported as events, since the driver may still have the lease.
+ * Throws PLUGIN_UNREACHABLE.
  */
 export async function replayLeases(context: CnmContext, driver: IpamDriver): Promise<void> {
   for (const network of [...context.tables.networks.all()]) {

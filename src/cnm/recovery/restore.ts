@@ -27,9 +27,9 @@ import { resume } from "./interrupted-removals.ts";
 import { detectFirewalls, firewallChange } from "./other-firewalls.ts";
 
 /**
- * Restores the state of the host at a start, and so after any crash: loads the records, computes the plans, reads the
- * kernel, writes the differences, and completes interrupted deletions. Failures are reported as events and do not stop
- * the rest.
+ * Restores host state at startup, which also covers crash recovery: loads the records, computes the plans,
+ * diffs them against the kernel, applies the differences, and finishes interrupted deletions. Individual
+ * failures are reported as events and don't abort the restore.
  */
 export async function restore(context: CnmContext, allocator: BuiltinAllocator): Promise<void> {
   context.tables.load(context.store);
@@ -63,8 +63,8 @@ export async function restore(context: CnmContext, allocator: BuiltinAllocator):
 }
 
 /**
- * Throws DRIVER_NOT_FOUND if the driver of a network is missing. Without it, weft could not compute the network's plan
- * and would delete its objects as leftovers. A plugin need not run.
+ * Throws DRIVER_NOT_FOUND if a network's driver is missing. Without the driver the network can't be planned,
+ * and its objects would be deleted as orphans. Plugins don't have to be running yet.
  */
 function requireDrivers(context: CnmContext): void {
   const { drivers, ipamDrivers, plugins } = context;
@@ -94,8 +94,8 @@ function restorePools(context: CnmContext, allocator: BuiltinAllocator): void {
 }
 
 /**
- * Schedules the deletion of networks and endpoints whose call to an imperative driver was interrupted by a crash. The
- * driver may or may not have done its part.
+ * Schedules deletion of networks and endpoints whose imperative driver call was interrupted by a crash, since
+ * the call's outcome is unknown.
  */
 async function undoInterruptedCalls(context: CnmContext): Promise<void> {
   for (const network of [...context.tables.networks.all()]) {
@@ -106,7 +106,7 @@ async function undoInterruptedCalls(context: CnmContext): Promise<void> {
   }
   for (const endpoint of [...context.tables.endpoints.all()]) {
     const { join, state } = endpoint;
-    // The crash may have come before the sandbox was recorded.
+    // The crash may have happened before the sandbox was persisted.
     const answered = join?.answer !== undefined && context.tables.sandboxes.get(join.sandbox) !== undefined;
     const joining = join !== undefined && !answered && join.leaving !== true;
     // An endpoint that existed before the interrupted join is kept.
@@ -122,9 +122,9 @@ async function undoInterruptedCalls(context: CnmContext): Promise<void> {
 }
 
 /**
- * Schedules the deletion of sandboxes whose namespace is gone and cannot be made again: it was another program's, or it had a
- * link of a plugin. A reboot removes all namespaces, and container engines do not say that they have removed one while weft was
- * not running.
+ * Schedules deletion of sandboxes whose namespace is gone and cannot be recreated, because it was externally
+ * owned or contained a plugin's link. This happens after a reboot, or when a container engine removes a
+ * namespace while weft is down.
  */
 async function deleteLostSandboxes(context: CnmContext): Promise<void> {
   for (const sandbox of [...context.tables.sandboxes.all()])
@@ -145,7 +145,7 @@ function hasLostNetns(context: CnmContext, { id, externalNetns, externalIdentity
   }
 }
 
-/** Detects other firewalls. A failure does not stop the start, because weft's own rules do not depend on them. */
+/** Detects other firewalls. Failure is not fatal, because weft's own rules don't depend on them. */
 function tryDetectFirewalls(context: CnmContext): void {
   try {
     detectFirewalls(context);
@@ -198,7 +198,7 @@ function stageAll(context: CnmContext): Set<string> {
   return creating;
 }
 
-/** Marks all records as ready whose objects exist now. The others stay `creating`, and the next start tries again. */
+/** Marks restored records as ready. Failed ones stay `creating` and are retried at next startup. */
 function markReady(context: CnmContext, failed: ReadonlySet<string>): void {
   const { networks, endpoints, sandboxes } = context.tables;
   for (const record of [...networks.all()]) {
@@ -236,12 +236,12 @@ function reportFailure(context: CnmContext, what: string, error: unknown): void 
   context.events.emit({ event: "restore-failed", what, error });
 }
 
-/** How many other ports are tried before the sandbox stays without a resolver. */
+/** How many alternative ports to try before leaving a sandbox without a resolver. */
 const attempts = 32;
 
 /**
- * Returns the sandbox whose resolver could not listen, because a program in the sandbox took the port while weft was
- * not running. Returns undefined for any other failure.
+ * Returns the affected sandbox if the step failed because a process inside it took the resolver's port while
+ * weft was down. Returns undefined for any other failure.
  */
 function sandboxWithoutPort(context: CnmContext, step: Step, error: unknown): SandboxRecord | undefined {
   const { object } = step;
@@ -250,7 +250,7 @@ function sandboxWithoutPort(context: CnmContext, step: Step, error: unknown): Sa
   return [...context.tables.sandboxes.all()].find(({ id }) => id === object.id);
 }
 
-/** Moves a sandbox's resolver to the next free port. Throws the last error if none of the tried ports is free. */
+/** Moves a sandbox's resolver to the next free port. Throws the last error if all attempts fail. */
 async function moveResolver(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
   let moved = sandbox;
   for (let attempt = 1; ; attempt++) {

@@ -11,30 +11,24 @@ import { describeDrifts, describeObject } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
 import { applyFirewallChange, detectFirewalls, haveUplinksChanged, needsUplinks } from "./other-firewalls.ts";
 
-/** The delay between a change and the repair, in ms. Programs usually make several changes at once. */
+/** Debounce delay before a repair, since external changes usually come in bursts. */
 const initialDelayMs = 50;
-/**
- * The longest delay before the host's rules are repaired, in ms. It is short, because without the rules sandboxes are
- * not isolated.
- */
+/** Maximum backoff for firewall repairs. Short, because sandboxes aren't isolated without rules. */
 const maxRulesDelayMs = 500;
-/**
- * The longest delay before links are repaired, in ms. It is long, because root in a sandbox can delete the sandbox's
- * links again and again.
- */
+/** Maximum backoff for link repairs. Long, because root in a sandbox can keep deleting its links. */
 const maxLinksDelayMs = 10_000;
-/** The longest delay before a plugin that was not there is told again what it should remove, in ms. */
+/** Maximum backoff for retrying a removal after a plugin was unavailable. */
 const maxRemovalsDelayMs = 300_000;
-/** The longest delay before a removal that a full disk has stopped is tried again, in ms. */
+/** Maximum backoff for retrying a removal that failed on a full disk. */
 const maxFullDiskDelayMs = 5000;
-/** The longest delay before weft tries again to take back a port, in ms. The kernel does not tell when a port becomes free. */
+/** Maximum polling interval for reclaiming a port. The kernel doesn't signal when a port is freed. */
 const maxPortsDelayMs = 2000;
-/** The next repair waits at least so many times as long as the last one took. On a host with many sandboxes, one takes seconds. */
+/** Minimum backoff as a multiple of the last repair's duration, which is seconds on large hosts. */
 const leastDelayPerRepair = 4;
-/** The time without repairs after which the delay is reset, in ms. */
+/** The backoff resets after this long without a repair. */
 const resetDelayAfterMs = 30_000;
 
-/** The codes of errors by which the removal of a plugin's part can fail. */
+/** Error codes indicating that a plugin may have caused a removal to fail. */
 const pluginFailures: ReadonlySet<ErrorCode> = new Set([
   "PLUGIN_UNREACHABLE",
   "DRIVER_NOT_FOUND",
@@ -43,18 +37,17 @@ const pluginFailures: ReadonlySet<ErrorCode> = new Set([
   "TEARDOWN",
 ]);
 
-/** Counters of the automatic repairs. */
+/** Counters for automatic repairs. */
 export interface RepairCounters {
-  /** The number of repairs. */
+  /** The number of repair passes that fixed something. */
   readonly repairs: number;
-  /** The number of repaired objects. */
   readonly repairedObjects: number;
 }
 
 /**
- * Repairs weft's objects when another program changes them, and adapts to other firewalls that appear. It acts on
- * notifications, and polls only for what has failed. If another program keeps undoing the repairs, the delay before the next repair
- * grows. Rules and links have separate delays, so that a conflict over one does not delay the other.
+ * Repairs weft's objects when another process modifies them, and adapts to newly installed firewalls. It is
+ * event-driven and only polls to retry failures. If another process keeps undoing the repairs, it backs off.
+ * Rules and links back off independently, so a conflict over one does not delay the other.
  */
 export class SelfRepair {
   readonly #context: CnmContext;
@@ -65,7 +58,7 @@ export class SelfRepair {
   readonly #removals: RepairLoop;
   readonly #removalsOnFullDisk: RepairLoop;
   readonly #ports: RepairLoop;
-  /** The program that last changed nftables rules, until that is reported. */
+  /** The process that last modified nftables rules. Cleared once reported. */
   #lastProgram: string | undefined;
   #repairs = 0;
   #repairedObjects = 0;
@@ -85,10 +78,7 @@ export class SelfRepair {
     return { repairs: this.#repairs, repairedObjects: this.#repairedObjects };
   }
 
-  /**
-   * Starts the repairs, including those for changes that were reported earlier. To be called after the host was
-   * restored.
-   */
+  /** Starts repairing, including any changes already reported. Call after the host is restored. */
   start(): void {
     this.#rules.start();
     this.#uplinks.start();
@@ -98,7 +88,7 @@ export class SelfRepair {
     this.#ports.start();
   }
 
-  /** Schedules another attempt if a port is lost, or if a removal has failed because of a plugin or a full disk. */
+  /** Schedules a retry for a lost port, or for a removal that failed due to a plugin or a full disk. */
   onEvent(event: ControllerEvent): void {
     if (event.event === "port-lost") this.#ports.schedule();
     if (event.event !== "removal-failed" || !isWeftError(event.error)) return;
@@ -106,7 +96,7 @@ export class SelfRepair {
     if (pluginFailures.has(event.error.code)) this.#removals.schedule();
   }
 
-  /** Schedules the repairs that a change of the host requires. */
+  /** Schedules the repairs needed after a host change. */
   onHostChange(change: HostChange): void {
     switch (change.change) {
       case "rules":
@@ -146,18 +136,18 @@ export class SelfRepair {
     this.#stopped.abort();
   }
 
-  /** Detects other firewalls, and repairs weft's rules and its accept rules in their chains. */
+  /** Redetects other firewalls, then repairs weft's tables and its accept rules in their chains. */
   async #repairRules(): Promise<boolean> {
     detectFirewalls(this.#context);
     await applyFirewallChange(this.#context);
     const { repaired, failures } = await this.#context.reconciler.syncRules();
-    if (repaired.length > 0) await reopenAddresses(this.#context); // a new table has none
+    if (repaired.length > 0) await reopenAddresses(this.#context); // new tables are empty
     const by = this.#lastProgram;
     this.#lastProgram = undefined;
     return this.#report(repaired, failures, by);
   }
 
-  /** Other programs' links change with each of their containers. This check is cheaper than a repair of the rules. */
+  /** Other engines' links change with every container, so do a cheap check before repairing rules. */
   async #followUplinks(): Promise<boolean> {
     if (haveUplinksChanged(this.#context)) this.#rules.schedule();
     return false;
@@ -175,16 +165,16 @@ export class SelfRepair {
     return this.#report(repaired, failures);
   }
 
-  /** Resumes interrupted removals. Returns whether some have failed again. */
+  /** Resumes interrupted removals. Returns true if any failed again. */
   async #endRemovals(): Promise<boolean> {
     const { background, locks } = this.#context;
-    await background.current(); // what is still running cannot be resumed
+    await background.current(); // running removals cannot be resumed
     const { ending } = await locks.run(hostLock, () => resume(this.#context));
     for (const key of ending) await background.settled(key);
     return ending.some((key) => background.failureOf(key) !== undefined);
   }
 
-  /** Takes back the lost ports that are free. Returns whether other programs still have some. */
+  /** Reclaims lost ports that have become free. Returns true if any are still taken. */
   async #takePorts(): Promise<boolean> {
     const { lostPorts, locks } = this.#context;
     await locks.run(hostLock, () => takeLostPorts(this.#context));
@@ -211,7 +201,7 @@ export class SelfRepair {
   }
 }
 
-/** Runs a repair after a delay that grows with each repair that was necessary. */
+/** Runs a repair after a delay, backing off each time there was something to fix. */
 class RepairLoop {
   readonly #context: CnmContext;
   readonly #stopped: AbortSignal;

@@ -13,10 +13,7 @@ import { checkName } from "../names.ts";
 import { endpointPlan, sandboxPlan } from "../plans.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
 
-/**
- * Runs `work` with the locks of the sandbox's networks, taken in the order of their ids, and then the sandbox's own
- * lock.
- */
+/** Runs `work` after locking the sandbox's networks, in ID order, and then the sandbox itself. */
 export async function withAllLocks<T>(
   context: CnmContext,
   id: Id,
@@ -32,13 +29,13 @@ export async function withAllLocks<T>(
   const take = ([network, ...others]: readonly Id[]): ReturnType<typeof inner> =>
     network === undefined ? inner() : context.locks.run(networkOwner(network), () => take(others));
   const done = await take(networks);
-  // If the sandbox has joined another network meanwhile, starts again with that network's lock too.
+  // If the sandbox joined another network while we waited, retry with that network's lock too.
   return done === undefined ? withAllLocks(context, id, work) : done.result;
 }
 
 /**
- * Replaces the records of a sandbox and of all its endpoints, and makes the host match them. The caller holds all their locks. After an
- * error, the former records hold again.
+ * Replaces the records of a sandbox and all its endpoints, and reconciles the host. The caller must hold all
+ * their locks. On failure, the previous records are restored.
  */
 export async function changeSandbox(
   context: CnmContext,
@@ -76,8 +73,8 @@ async function record(
 }
 
 /**
- * Gives a sandbox and all its endpoints another name. Throws INVALID_NAME, SANDBOX_EXISTS, ENDPOINT_EXISTS and SANDBOX_NOT_FOUND; then
- * nothing has changed.
+ * Renames a sandbox and all its endpoints, rolling back on failure. Throws INVALID_NAME, SANDBOX_EXISTS,
+ * ENDPOINT_EXISTS or SANDBOX_NOT_FOUND.
  */
 export async function renameSandbox(context: CnmContext, id: Id, name: string): Promise<void> {
   const { tables } = context;

@@ -19,17 +19,15 @@ import { deleteSandbox } from "./sandbox.ts";
 import { handoverFacts, type NetnsOptions, netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
 import { sandboxSysctls } from "./sysctl-options.ts";
 
-/** The options of a new sandbox. */
+/** Options for creating a sandbox. */
 export interface SandboxOptions extends NetnsOptions {
-  /** The sandbox's id. It may be the id of a deleted sandbox. Default: a random id. */
+  /** The sandbox ID. A deleted sandbox's ID may be reused. Default: a random ID. */
   readonly id?: Id;
   readonly hostname?: string;
   readonly domainName?: string;
-  /** Additional lines of the hosts file: addresses by name. `host-gateway` stands for the host's address. */
+  /** Extra /etc/hosts entries, keyed by hostname. `host-gateway` expands to the host's address. */
   readonly extraHosts?: Readonly<Record<string, string | readonly string[]>>;
-  /**
-   * Sysctls of the sandbox's network namespace by their names with dots, such as `net.ipv4.ip_unprivileged_port_start`.
-   */
+  /** Network namespace sysctls in dotted form, such as `net.ipv4.ip_unprivileged_port_start`. */
   readonly sysctls?: Readonly<Record<string, string>>;
   /** Name servers, search domains and resolver options. Default: the host's. */
   readonly dns?: readonly string[];
@@ -37,29 +35,28 @@ export interface SandboxOptions extends NetnsOptions {
   readonly dnsOptions?: readonly string[];
   /** Ports to publish, in Docker's syntax: `8080:80`, `127.0.0.1::53/udp`, `[::1]:8000-8010:80`. */
   readonly ports?: readonly string[];
-  /**
-   * Ports that the container listens on, such as `80/tcp`. With `publishAll` they are published on free ports of the
-   * host.
-   */
+  /** Ports the container listens on, such as `80/tcp`. `publishAll` maps them to free host ports. */
   readonly exposedPorts?: readonly string[];
   readonly publishAll?: boolean;
-  /** The labels by which policies select the sandbox. Default: none. With `unknown`, policies close it until Sandbox.setLabels(). */
+  /**
+   * Labels for policy selectors. Default: none. With `unknown`, policies block the sandbox's traffic until
+   * Sandbox.setLabels() is called.
+   */
   readonly labels?: ContainerLabels | "unknown";
   readonly signal?: AbortSignal;
 }
 
 /** An endpoint that is created together with its sandbox. */
 export interface InitialEndpoint extends EndpointOptions, Omit<JoinOptions, "signal"> {
-  /** The network's id. */
   readonly network: Id;
-  /** The endpoint's name. Default: the container's. */
+  /** Defaults to the container name. */
   readonly name?: string;
 }
 
 /**
- * Creates a sandbox: its namespace, its files and its endpoints. The first endpoint and the sandbox are recorded in one
- * transaction. Throws SANDBOX_EXISTS, INVALID_NAME, INVALID_ADDRESS, INVALID_OPTION, KERNEL, and what {@link connect}
- * throws; then nothing of the sandbox remains.
+ * Creates a sandbox with its namespace, files and endpoints, rolling back on failure. The sandbox and its
+ * first endpoint are committed in one transaction. Throws SANDBOX_EXISTS, INVALID_NAME, INVALID_ADDRESS,
+ * INVALID_OPTION, KERNEL, or any error from {@link connect}.
  */
 export async function createSandbox(
   context: CnmContext,
@@ -75,7 +72,7 @@ export async function createSandbox(
     const draft = draftSandbox(context, containerId, options);
     const { id } = draft;
     tables.claimContainer(containerId, id);
-    tables.sandboxes.set(draft); // visible now, so that no other sandbox can take the same namespace
+    tables.sandboxes.set(draft); // register now so that no other sandbox can claim the namespace
     try {
       for (const { network, name = containerId, ...rest } of endpoints)
         await connect(context, { network, sandbox: id, endpoint: { ...rest, name }, join: rest });
@@ -88,7 +85,7 @@ export async function createSandbox(
       await undoCreation(context, draft);
       throw error;
     }
-    // With the lock, because a connection at the same time writes the record too.
+    // Take the lock, because a concurrent connect also writes this record.
     return await locks.run(sandboxOwner(id), async () => {
       const ready: SandboxRecord = { ...sandboxOf(context, id), state: "ready" };
       tables.sandboxes.set(ready);
@@ -101,8 +98,8 @@ export async function createSandbox(
 }
 
 /**
- * Deletes a sandbox whose creation failed. If it was not recorded yet, only drops it from memory. Failures are reported
- * as events.
+ * Rolls back a failed sandbox creation. If the sandbox was never persisted, it is just dropped from memory.
+ * Failures are reported as events.
  */
 async function undoCreation(context: CnmContext, { id, containerId }: SandboxRecord): Promise<void> {
   const { tables, background, locks } = context;
@@ -123,8 +120,8 @@ async function undoCreation(context: CnmContext, { id, containerId }: SandboxRec
 }
 
 /**
- * Checks a new sandbox without creating it. Throws the errors that {@link createSandbox} would throw for its options,
- * as far as they can be found without allocating anything or changing the host.
+ * Validates sandbox options without creating anything. Throws the subset of {@link createSandbox} errors that
+ * can be detected without allocating resources or modifying the host.
  */
 export function checkSandbox(
   context: CnmContext,
@@ -148,10 +145,7 @@ export function checkSandbox(
   }
 }
 
-/**
- * The port at 127.0.0.11 on which a sandbox's resolver listens. It is above Linux's default range of ephemeral ports,
- * which ends at 60999.
- */
+/** The resolver's port on 127.0.0.11. Above Linux's default ephemeral range, which ends at 60999. */
 const resolverPort = 61053;
 
 function draftSandbox(context: CnmContext, containerId: string, options: SandboxOptions): SandboxRecord {
@@ -193,7 +187,7 @@ function draftSandbox(context: CnmContext, containerId: string, options: Sandbox
   };
 }
 
-/** Throws INVALID_OPTION if the options for a sandbox's namespaces contradict each other. */
+/** Throws INVALID_OPTION if the namespace options conflict. */
 function checkNamespaces({
   hostNetns = false,
   netnsPath,
@@ -216,10 +210,10 @@ function checkNamespaces({
   }
 }
 
-/** The word that stands for the host's address. */
+/** Placeholder for the host's address in extra hosts. */
 const hostGateway = "host-gateway";
 
-/** Returns the user's additional lines of the hosts file. Throws INVALID_NAME, INVALID_ADDRESS, INVALID_OPTION. */
+/** Parses extra /etc/hosts entries. Throws INVALID_NAME, INVALID_ADDRESS or INVALID_OPTION. */
 function extraHostsOf(
   context: CnmContext,
   hosts: Readonly<Record<string, string | readonly string[]>>,
@@ -235,10 +229,7 @@ function extraHostsOf(
   });
 }
 
-/**
- * Returns the addresses by which a sandbox reaches its host: the configured ones, or else the gateway addresses of the
- * network `bridge`.
- */
+/** Resolves `host-gateway` to the configured addresses, or else the `bridge` network's gateways. */
 function hostAddresses({ tables, hostGatewayAddresses }: CnmContext): readonly IpAddress[] {
   if (hostGatewayAddresses.length > 0) return hostGatewayAddresses;
   const pools = tables.predefined("bridge")?.pools ?? [];
@@ -250,13 +241,10 @@ function hostAddresses({ tables, hostGatewayAddresses }: CnmContext): readonly I
   );
 }
 
-/** An image chooses its exposed ports, and must not be able to take all ephemeral ports of the host. */
+/** Exposed ports come from the image, which must not be able to exhaust the host's ephemeral ports. */
 const maxPublishAll = 1024;
 
-/**
- * Returns the ports to publish: those in `ports`, and with `publishAll` also the other exposed ones. Throws
- * INVALID_PORT.
- */
+/** Returns `ports`, plus the remaining exposed ports if `publishAll` is set. Throws INVALID_PORT. */
 function wantedPorts({
   ports = [],
   exposedPorts = [],
@@ -278,8 +266,8 @@ function wantedPorts({
 }
 
 /**
- * Returns INVALID_OPTION if the kernel's error is caused by an option: a sysctl or value that it does not support, or a
- * path that is not a network namespace. Returns any other error unchanged.
+ * Converts a kernel error to INVALID_OPTION if an option caused it: an unsupported sysctl or value, or a path
+ * that is not a network namespace. Other errors are returned unchanged.
  */
 function explainKernelError(error: unknown, { sysctls = {}, netnsPath }: SandboxOptions): unknown {
   if (!isKernelError(error)) return error;

@@ -7,9 +7,9 @@ import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
 import { netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
 
 /**
- * Finds out how far a container engine has come with a sandbox after a handover, and does weft's share. The resolver and the VIPs need
- * the namespace. Routes and announcements need the interfaces. Returns whether all interfaces are there. Throws SANDBOX_NOT_FOUND and
- * the kernel's errors.
+ * Checks the container engine's progress after a handover and configures whatever is now possible: the
+ * resolver and VIPs once the namespace exists, and routes and address announcements once the interfaces do.
+ * Returns true when all interfaces are present. Throws SANDBOX_NOT_FOUND or a kernel error.
  */
 export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
   return withAllLocks(context, id, async (former) => {
@@ -27,7 +27,7 @@ export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
   });
 }
 
-/** A container with NET_ADMIN can change its addresses. So the first ones count for as long as the port exists. */
+/** A container with NET_ADMIN can change its IPs, so trust the initial ones while the port exists. */
 function gatewayPortOf(
   { facts }: CnmContext,
   { gatewayPort: known }: SandboxRecord,
@@ -37,7 +37,7 @@ function gatewayPortOf(
   return isKnown ? known : facts.portsInto(netnsPath, dockerGatewayBridge)[0];
 }
 
-/** Takes weft's share off an endpoint's interface, because the engine is about to take the interface out of the sandbox. */
+/** Removes weft's configuration from an interface before the engine moves it out of the sandbox. */
 export function releaseInterface(context: CnmContext, id: Id, endpoint: Id): Promise<void> {
   return withAllLocks(context, id, (former) => {
     const endpoints = former.map((one) =>
@@ -47,7 +47,10 @@ export function releaseInterface(context: CnmContext, id: Id, endpoint: Id): Pro
   });
 }
 
-/** The engine sets a link up after it has given it all its addresses. It gives no IPv6 address if the container has IPv6 turned off. */
+/**
+ * Records the endpoint's interface name once it appears. The engine assigns all addresses before bringing a
+ * link up, so a missing IPv6 address means that the container has IPv6 disabled.
+ */
 function withInterface(endpoint: EndpointRecord, links: readonly SandboxLink[]): EndpointRecord {
   const { join } = endpoint;
   if (join?.handover === undefined || join.ifname !== "") return endpoint;

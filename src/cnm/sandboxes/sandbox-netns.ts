@@ -3,28 +3,29 @@ import { type CnmContext, sandboxOwner } from "../context.ts";
 import type { SandboxRecord } from "../records/records.ts";
 import type { Sysctls } from "./sysctl-options.ts";
 
-/** The options that say which network namespace a new sandbox has. */
+/** Options that select a new sandbox's network namespace. */
 export interface NetnsOptions {
-  /** Whether to use the host's network namespace, as the network `host` requires. */
+  /** Use the host's network namespace. Required for the `host` network. */
   readonly hostNetns?: boolean;
   /** Path of an existing network namespace, such as `/proc/PID/ns/net`. Default: weft creates one. */
   readonly netnsPath?: string;
   /**
-   * Whether a container engine takes the links of all endpoints, and has a resolver of its own. The engine may create the namespace
-   * at `netnsPath` later. weft does nothing in the namespace before `Sandbox.followEngine()` has found it.
+   * Whether a container engine takes over all endpoint links and runs its own resolver. The engine may create
+   * the namespace at `netnsPath` later; weft doesn't touch it until `Sandbox.followEngine()` finds it.
    */
   readonly handover?: boolean;
   /**
-   * Whether the new network namespace belongs to a user namespace of its own, which maps every id to itself. A process in
-   * it can have CAP_NET_ADMIN without power over the host's network. ioctl NS_GET_USERNS on the sandbox's key opens it.
+   * Create the network namespace in its own identity-mapped user namespace, so that a process can have
+   * CAP_NET_ADMIN there without privileges over the host's network. To open the user namespace, call ioctl
+   * NS_GET_USERNS on the sandbox's `key`.
    */
   readonly userNamespace?: boolean | undefined;
 }
 
 /**
- * Waits for the removal of deleted sandboxes that had the same id or the same namespace. Otherwise weft would mistake
- * their nftables table in the namespace for the new sandbox's. Throws SANDBOX_EXISTS if they cannot be removed, and
- * KERNEL if the namespace does not exist.
+ * Waits until deleted sandboxes with the same ID or namespace are fully removed. Otherwise their nftables
+ * table would be mistaken for the new sandbox's. Throws SANDBOX_EXISTS if the removal fails, or KERNEL if the
+ * namespace does not exist.
  */
 export async function waitForFormerSandboxes(
   { background, facts, tables }: CnmContext,
@@ -47,7 +48,7 @@ export async function waitForFormerSandboxes(
   }
 }
 
-/** Returns what a sandbox's record says about its namespace. Throws SANDBOX_EXISTS and KERNEL for a namespace given by path. */
+/** Returns a sandbox record's namespace fields. A `netnsPath` can cause SANDBOX_EXISTS or KERNEL. */
 export function netnsFacts(
   context: CnmContext,
   options: NetnsOptions,
@@ -68,24 +69,21 @@ function hasUserNamespace(
   return netnsPath === undefined ? userNamespace : facts.hasOwnUserNamespace(netnsPath);
 }
 
-/**
- * Whether the loopback interface of a new sandbox has the address ::1. Without it, a program that connects or binds to
- * the IPv6 address of `localhost` fails.
- */
+/** Whether a new sandbox will have ::1. Without it, connecting or binding to IPv6 localhost fails. */
 function hasIpv6Loopback(
   { facts }: CnmContext,
   { hostNetns = false, netnsPath }: NetnsOptions,
   sysctls: Sysctls,
 ): boolean {
   const sysctlOf = (link: string) => `net/ipv6/conf/${link}/disable_ipv6`;
-  // An administrator who turns IPv6 off for new interfaces of the host does not expect it in sandboxes.
+  // If IPv6 is disabled by default for the host's new interfaces, treat it as disabled in sandboxes too.
   const existing = facts.sysctl(sysctlOf(hostNetns || netnsPath !== undefined ? "lo" : "default"), netnsPath);
   return Number(sysctls[sysctlOf("lo")] ?? sysctls[sysctlOf("all")] ?? existing) === 0;
 }
 
 /**
- * Returns the identity of the namespace at `path`. Throws SANDBOX_EXISTS if another sandbox uses it, and KERNEL if it
- * does not exist.
+ * Returns the identity of the namespace at `path`. Throws SANDBOX_EXISTS if another sandbox uses it, and
+ * KERNEL if it does not exist.
  */
 function unusedNetns(context: CnmContext, path: string): string {
   const identity = context.facts.netnsIdentity(path);
@@ -111,7 +109,10 @@ function identityOf({ facts, paths }: CnmContext, sandbox: SandboxRecord): strin
   }
 }
 
-/** Returns the facts of a sandbox whose engine has yet to show its namespace. Its ports are bound before, so the host's IPv6 decides. */
+/**
+ * Record fields for a handover. Ports are bound before the namespace is known, so IPv6 support is taken from
+ * the host.
+ */
 export function handoverFacts(context: CnmContext): Pick<SandboxRecord, "handover" | "ipv6"> {
   return { handover: true, ipv6: hasIpv6Loopback(context, {}, {}) };
 }

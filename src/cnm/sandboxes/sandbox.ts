@@ -25,15 +25,12 @@ import { followEngine, releaseInterface } from "./follow-engine.ts";
 
 /** A file that the container runtime mounts into the container. */
 export interface SandboxFile {
-  /** The file on the host. weft changes it in place, so a bind mount stays valid. */
+  /** The path on the host. The file is updated in place, so bind mounts stay valid. */
   readonly source: string;
   readonly target: "/etc/hosts" | "/etc/resolv.conf" | "/etc/hostname";
 }
 
-/**
- * A handle for a sandbox: the network namespace and the files of one container. It reads the current record at each
- * call.
- */
+/** A handle to a container's network namespace and config files. Each call reads current state. */
 export class Sandbox {
   readonly id: Id;
   /** The path of the sandbox's network namespace. */
@@ -65,8 +62,9 @@ export class Sandbox {
   }
 
   /**
-   * Creates an endpoint of `network` and connects it to the sandbox. Its name defaults to the container's. Throws the
-   * errors of `Network.createEndpoint` and {@link Endpoint.join}; then nothing of the endpoint remains.
+   * Creates an endpoint on `network` and connects it to the sandbox, rolling back on failure. The endpoint
+   * name defaults to the container name. Throws any error from `Network.createEndpoint` or
+   * {@link Endpoint.join}.
    */
   async connect(
     network: { readonly id: Id },
@@ -86,22 +84,22 @@ export class Sandbox {
     return new Endpoint(this.#context, record);
   }
 
-  /** Gives the sandbox and its endpoints another name. Throws INVALID_NAME, SANDBOX_EXISTS, ENDPOINT_EXISTS. */
+  /** Renames the sandbox and its endpoints. Throws INVALID_NAME, SANDBOX_EXISTS or ENDPOINT_EXISTS. */
   rename(containerId: string): Promise<void> {
     return this.#context.operations.run(() => renameSandbox(this.#context, this.id, containerId));
   }
 
-  /** Replaces the name servers of the sandbox. Throws INVALID_ADDRESS. */
+  /** Replaces the sandbox's DNS servers. Throws INVALID_ADDRESS. */
   async setDns(servers: readonly string[]): Promise<void> {
     await this.#change({ dns: servers.map(parseAddress) });
   }
 
-  /** Notes the addresses that the container's engine has given it by `--dns` and `--add-host`. Automatic subnets avoid them. */
+  /** Records the engine's `--dns` and `--add-host` addresses so that subnet allocation avoids them. */
   async setMachines(machines: readonly IpAddress[]): Promise<void> {
     if (!deepEqual(machines, this.info().machines ?? [])) await this.#change({ machines });
   }
 
-  /** Gives the sandbox the labels by which policies select it, and notes the ports and networks that its engine has given it besides weft's. */
+  /** Sets the labels for policy selectors, and records any engine-managed ports and networks. */
   async setLabels(
     labels: ContainerLabels,
     {
@@ -119,7 +117,10 @@ export class Sandbox {
       await this.#change({ labels, engineBindings, engineNetworks });
   }
 
-  /** Gives ports to a sandbox none of whose networks publishes any. They are published with the next network. Throws INVALID_PORT. */
+  /**
+   * Sets the ports to publish on a sandbox whose current networks cannot publish ports. They take effect on
+   * the next connect. Throws INVALID_PORT.
+   */
   async setPorts(ports: readonly string[]): Promise<void> {
     await this.#change({ ports: parsePortSpecs(ports) });
   }
@@ -134,46 +135,46 @@ export class Sandbox {
   }
 
   /**
-   * For a sandbox with the option `handover`: does what the engine's progress has made possible. Call it until it returns true. Then
-   * all interfaces are in the namespace. Throws SANDBOX_NOT_FOUND and the kernel's errors.
+   * For a `handover` sandbox, applies whatever configuration the engine's progress now allows. Poll until it
+   * returns true, which means that all interfaces are in the namespace. Throws SANDBOX_NOT_FOUND or a kernel
+   * error.
    */
   followEngine(): Promise<boolean> {
     return this.#context.operations.run(() => followEngine(this.#context, this.id));
   }
 
-  /** For a sandbox with the option `handover`: call it before the engine takes an endpoint's interface out of the namespace. */
+  /** For a `handover` sandbox, call this before the engine removes an endpoint's interface. */
   releaseInterface(endpoint: Id): Promise<void> {
     return this.#context.operations.run(() => releaseInterface(this.#context, this.id, endpoint));
   }
 
-  /** Returns the sandbox's endpoints in the order in which they joined. */
+  /** Returns the sandbox's endpoints in join order. */
   endpoints(): readonly Endpoint[] {
     return this.#context.tables.endpointsIn(this.id).map((record) => new Endpoint(this.#context, record));
   }
 
-  /** Returns where the sandbox's published ports are open; see {@link reachablePorts}. Throws SANDBOX_NOT_FOUND. */
+  /** Returns the published port bindings (see {@link reachablePorts}). Throws SANDBOX_NOT_FOUND. */
   ports(): readonly PortBinding[] {
     return reachablePorts(this.#context, this.info());
   }
 
   /**
-   * Deletes the sandbox with its endpoints. Its namespace disappears and its addresses become free in the background;
-   * `Controller.idle()` waits for that. Throws SANDBOX_NOT_FOUND.
+   * Deletes the sandbox and its endpoints. Its namespace and addresses are released in the background; use
+   * `Controller.idle()` to wait for that. Throws SANDBOX_NOT_FOUND.
    */
   async delete(): Promise<void> {
     await this.#context.operations.run(() => deleteSandbox(this.#context, this.id), "sandbox delete");
   }
 }
 
-/** Options of {@link deleteSandbox}. */
 export interface DeletionOptions {
-  /** Set if the sandbox's creation has failed. Nobody would ask again, so a full disk does not stop such a deletion. */
+  /** Set when rolling back a failed create. No caller would retry, so proceed even on a full disk. */
   readonly isUndo?: boolean;
 }
 
 /**
- * Deletes a sandbox with all its endpoints. When this resolves, users no longer see them; the namespace is removed in
- * the background. Once the deletion is recorded it always completes, if necessary at the next start. Throws
+ * Deletes a sandbox and all its endpoints. Resolves once they are no longer visible; the namespace is removed
+ * in the background. A committed deletion always completes, at the next startup if necessary. Throws
  * SANDBOX_NOT_FOUND.
  */
 export async function deleteSandbox(
@@ -192,23 +193,23 @@ export async function deleteSandbox(
     ]);
     for (const endpoint of leaving) changes.set(endpointOwner(endpoint.id), []);
     const takenDown = takeDown(context, changes);
-    // The drivers are told about the gateway before they are told that the endpoints leave.
+    // Notify the drivers of the gateway change before calling their leave().
     const withdrawn = takenDown
       .then(() => moveGateway(context, former, []))
       .catch((error: unknown) => reportRemovalFailure(context, id, error));
     const ids = leaving.map((endpoint) => endpoint.id);
-    // No other endpoint may get a task's address while a sandbox still leads connections there.
+    // A task's address must not be reused while any sandbox still load balances to it.
     const followed = followBackends(context, leaving.map(asServing));
     finishSandboxLater(context, id, ids, removedAfter(Promise.all([withdrawn, followed]), takenDown));
     await withdrawn;
     return { followed };
   });
-  await followed; // it changes every sandbox on the networks, and no other container has to wait for that
+  await followed; // outside the locks, because it updates every sandbox on the networks
 }
 
 /**
- * Records that a sandbox and its endpoints are being deleted. Returns the endpoints' new records. Users no longer see
- * them, but their objects are still in the kernel.
+ * Marks a sandbox and its endpoints as `deleting` and returns the updated endpoint records. This hides them
+ * from users but leaves their kernel objects in place.
  */
 export async function recordDeletion(
   context: CnmContext,
@@ -248,8 +249,8 @@ export async function recordDeletion(
 }
 
 /**
- * Completes the deletion of a sandbox and its endpoints in the background, once `removed` resolves. `removed` resolves
- * when their objects are gone from the kernel.
+ * Finishes deleting a sandbox and its endpoints in the background. Waits for `removed`, which resolves once
+ * their objects are gone from the kernel.
  */
 export function finishSandboxLater(
   context: CnmContext,

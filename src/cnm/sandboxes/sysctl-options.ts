@@ -1,15 +1,15 @@
 import { WeftError } from "../../core/index.ts";
 
-/** Sysctls in a record: values by path below /proc/sys. The values are written as the kernel shows them. */
+/** Sysctl values keyed by path under /proc/sys, formatted as the kernel prints them. */
 export type Sysctls = Readonly<Record<string, string>>;
 
-/** Matches one part of a sysctl's name. */
+/** Matches one component of a sysctl name. */
 const part = /^[A-Za-z0-9_-]+$/;
 
 /**
- * Checks the sysctls of a sandbox, which are given by their names with dots, such as
- * `net.ipv4.ip_unprivileged_port_start`. Throws INVALID_OPTION if one is not in `net.`, or if the sandbox does not have
- * a network namespace of its own. The messages are Docker's.
+ * Validates a sandbox's sysctls, given in dotted form such as `net.ipv4.ip_unprivileged_port_start`. Throws
+ * INVALID_OPTION if one is outside `net.` or the sandbox doesn't own its network namespace. Error messages
+ * follow Docker's.
  */
 export function sandboxSysctls(
   sysctls: Readonly<Record<string, string>>,
@@ -33,27 +33,25 @@ export function sandboxSysctls(
   return Object.fromEntries(checked);
 }
 
-/**
- * The endpoint options that all drivers support. The names are Docker's (moby: daemon/libnetwork/netlabel/labels.go).
- */
+/** Endpoint options for all drivers, named as in moby: daemon/libnetwork/netlabel/labels.go. */
 export const endpointOption = {
   ifname: "com.docker.network.endpoint.ifname",
   sysctls: "com.docker.network.endpoint.sysctls",
 } as const;
 
-/** Stands for the interface's name. */
+/** Placeholder for the interface name in a sysctl key. */
 const placeholder = "IFNAME";
 
-/** A sysctl of an endpoint's interface. */
+/** A sysctl on an endpoint's interface. */
 export interface InterfaceSysctl {
-  /** Returns the path below /proc/sys for an interface. */
+  /** Returns the sysctl's path under /proc/sys for the given interface. */
   readonly keyFor: (ifname: string) => string;
   readonly value: string;
 }
 
 /**
- * Parses the value of {@link endpointOption}.sysctls, such as `net.ipv4.conf.IFNAME.log_martians=1,...`. Throws
- * INVALID_OPTION.
+ * Parses the value of {@link endpointOption}.sysctls, such as `net.ipv4.conf.IFNAME.log_martians=1,...`.
+ * Throws INVALID_OPTION.
  */
 export function interfaceSysctls(text: string): readonly InterfaceSysctl[] {
   if (text === "") return [];
@@ -81,7 +79,7 @@ export function interfaceSysctls(text: string): readonly InterfaceSysctl[] {
   });
 }
 
-/** Returns a value as the kernel shows it, with tabs between several numbers. */
+/** Normalizes a value to the kernel's output format, which separates fields with tabs. */
 function shownValue(name: string, value: string): string {
   const shown = value.trim().replace(/\s+/g, "\t");
   if (/^[\x21-\x7e\t]{1,255}$/.test(shown)) return shown;

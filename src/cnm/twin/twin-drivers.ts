@@ -7,8 +7,8 @@ import { withOverrides } from "./with-overrides.ts";
 const nothing = async () => {};
 
 /**
- * Returns a driver for dry runs in place of an imperative driver. It computes the same plans. Calls whose result cannot
- * be known without the real driver throw FEATURE_MISSING.
+ * Wraps an imperative driver for dry runs. Planning works as usual, but calls that need a result from the
+ * real driver throw FEATURE_MISSING.
  */
 export function dryRunDriver(driver: Driver): Driver {
   const unknown = unplannable(`driver ${driver.name}`);
@@ -29,10 +29,7 @@ export function dryRunDriver(driver: Driver): Driver {
   return withOverrides(driver, { ...changes, cluster });
 }
 
-/**
- * Returns an IPAM driver for dry runs in place of one of the embedding program. It cannot allocate and throws
- * FEATURE_MISSING.
- */
+/** Wraps a custom IPAM driver for dry runs. Allocation throws FEATURE_MISSING. */
 export function dryRunIpamDriver(driver: IpamDriver): IpamDriver {
   const unknown = unplannable(`IPAM driver ${driver.name}`);
   return withOverrides(driver, {
@@ -43,7 +40,7 @@ export function dryRunIpamDriver(driver: IpamDriver): IpamDriver {
   });
 }
 
-/** Returns the drivers of plugins for dry runs. */
+/** Wraps plugin drivers for dry runs. */
 export function dryRunPlugins(plugins: PluginDrivers): PluginDrivers {
   return {
     driver: (name) => dryRunDriver(plugins.driver(name)),
@@ -51,7 +48,7 @@ export function dryRunPlugins(plugins: PluginDrivers): PluginDrivers {
   };
 }
 
-/** Returns the facts of the overlay driver for dry runs. This host cannot join further networks of the cluster. */
+/** Wraps the overlay driver's cluster state for dry runs. Joining another cluster network throws. */
 export function dryRunOverlay(overlay: OverlayFacts): OverlayFacts {
   const unknown = unplannable("the cluster");
   return withOverrides(overlay, { joinNetwork: unknown, hearOf: unknown, leaveNetwork: nothing });

@@ -15,18 +15,18 @@ import {
 } from "../../kernel/index.ts";
 import { withOverrides } from "./with-overrides.ts";
 
-/** A kernel in memory for dry runs. It reads missing values from the real host, and changes nothing there. */
+/** An in-memory kernel for dry runs. Reads fall through to the real host, but writes never do. */
 export class DryRunKernel extends MemoryKernel {
   readonly #facts: Pick<HostFacts, "linkKind" | "sysctl">;
 
-  /** `objects` are weft's objects in the real kernel. */
+  /** `objects` is the initial state: weft's objects in the real kernel. */
   constructor(facts: Pick<HostFacts, "linkKind" | "sysctl">, objects: readonly KernelObject[]) {
     super();
     this.#facts = facts;
     this.begin(objects);
   }
 
-  /** Reads host sysctls that are not in memory yet from the real host. */
+  /** Falls back to the real host for sysctls that aren't in memory. */
   override async read(query: KernelQuery): Promise<readonly Found[]> {
     const found = await super.read(query);
     const known = new Set(this.all().map(({ object }) => identityOf(object)));
@@ -38,7 +38,7 @@ export class DryRunKernel extends MemoryKernel {
     });
   }
 
-  /** An adopted link exists if it exists on the real host. */
+  /** Adopting a link succeeds if the link exists on the real host. */
   override apply(operations: readonly Operation[]): Promise<readonly Outcome[]> {
     for (const { op, object } of operations) {
       const adopts = op === "create" && object.kind === "link" && object.spec.type === "adopted";
@@ -49,8 +49,8 @@ export class DryRunKernel extends MemoryKernel {
 }
 
 /**
- * Returns the facts of the real host, with the changes of the dry run applied. They send no probes and report no events. `ownLinks` are
- * weft's links on the host at the start of the dry run.
+ * Returns the real host's facts with the dry run's changes overlaid. Address probes and host events are
+ * disabled. `ownLinks` are weft's host links at the start of the dry run.
  */
 export function dryRunFacts(real: HostFacts, kernel: MemoryKernel, ownLinks: ReadonlySet<string>): HostFacts {
   const changed = new ChangedHost(real, kernel, ownLinks);
@@ -112,8 +112,8 @@ class ChangedHost {
     const found = this.#real.linksWith(family, key);
     const written = this.#hostSysctl(family === 4 ? "net/ipv4/ip_forward" : "net/ipv6/conf/all/forwarding");
     if (key !== "forwarding" || written === undefined) return found;
-    // The kernel has copied weft's host-wide value to all links, so their real values say nothing. Only links whose own
-    // sysctl weft has written count.
+    // The kernel propagates weft's host-wide setting to every link, so the real per-link values are
+    // meaningless. Only count links whose sysctl weft set explicitly.
     return found.filter((name) => (this.#hostSysctl(`net/ipv${family}/conf/${name}/${key}`) ?? "0") !== "0");
   }
 
@@ -127,7 +127,7 @@ class ChangedHost {
   }
 }
 
-/** Returns a link that exists only in the dry run, in the form of a host link. */
+/** Converts a link that exists only in the dry run to a HostLink. */
 function twinLink({ name, spec, mtu = 1500, mac }: LinkObject): HostLink {
   const made = { name, kind: spec.type, mtu, mac, loopback: false, up: true, running: true, ours: true };
   if (spec.type !== "vlan") return made;

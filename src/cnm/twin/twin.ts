@@ -14,29 +14,26 @@ import { portHandler, portsType } from "../published-ports/port-holder.ts";
 import { dryRunDriver, dryRunIpamDriver, dryRunOverlay, dryRunPlugins } from "./twin-drivers.ts";
 import { DryRunKernel, dryRunFacts } from "./twin-host.ts";
 
-/** A change that the twin made to its kernel. */
+/** A kernel change simulated by a dry run. */
 export interface TwinStep {
   readonly step: "create" | "change" | "delete";
   readonly identity: Identity;
-  /**
-   * The object after the change, or before its deletion. Objects that disappear with their container have no step of
-   * their own.
-   */
+  /** The object after the change, or before deletion. Objects deleted with their parent get no step. */
   readonly object: KernelObject;
-  /** The former value, for a change. */
+  /** The previous value, for a `change` step. */
   readonly former?: KernelObject;
 }
 
-/** The parts of a twin: a controller's records and known kernel objects, with a store, a kernel and ports in memory. */
+/** Dependencies for a dry-run controller: in-memory copies of the store, kernel state and ports. */
 export interface TwinParts {
   readonly parts: ControllerParts;
-  /** Returns the changes to its kernel since {@link begin}. */
+  /** Returns the kernel changes simulated since {@link begin}. */
   steps(): readonly TwinStep[];
-  /** Starts the list of steps. */
+  /** Starts recording steps. */
   begin(): void;
 }
 
-/** Creates the parts of a twin, without changing the original controller. */
+/** Builds the dependencies for a dry run without modifying the original controller. */
 export async function twinParts(parts: ControllerParts, context: CnmContext): Promise<TwinParts> {
   const objects = believedObjects(context);
   const entries = [...context.store.range("")];

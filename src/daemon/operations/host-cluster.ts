@@ -44,11 +44,11 @@ import {
 import { formatSocketAddress } from "../../ports/index.ts";
 import { refuseRemovalWithWriters } from "../../services/index.ts";
 
-/** The operations on the cluster of this host. Most of them need a manager, as in Docker. */
+/** Implements the cluster API. As in Docker Swarm, most operations require a manager. */
 export class HostCluster implements ClusterOperations {
   readonly #node: ClusterNode;
   readonly #prober: Pick<NodeProber, "probeNow" | "losses"> | undefined;
-  /** This host joins or leaves one cluster after the other. */
+  /** Serializes joining and leaving a cluster. */
   readonly #membership = new KeyedLock();
 
   constructor(node: ClusterNode, prober?: Pick<NodeProber, "probeNow" | "losses">) {
@@ -109,7 +109,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   async backupCluster(): Promise<AsyncIterable<Uint8Array>> {
-    // An error reaches the user only before the stream begins, so the file is complete by then.
+    // Build the whole backup first, because errors can't be reported once streaming has started.
     const { store, features } = this.#node.manager;
     return Readable.from(await backupOf(store, tablesWith(features)));
   }
@@ -221,7 +221,7 @@ export class HostCluster implements ClusterOperations {
       label: ({ labels }, value) => hasLabel(labels, value),
       "node.label": ({ labels }, value) => hasLabel(labels, value),
       role: wordKey("role", NodeRole.options, ({ role }) => role),
-      membership: wordKey("membership", ["accepted", "pending"], () => "accepted"), // a valid token admits a node at once
+      membership: wordKey("membership", ["accepted", "pending"], () => "accepted"), // a valid token needs no approval
       availability: wordKey("availability", ["active", "pause", "drain"], ({ availability }) => availability),
       status: wordKey("status", NodeState.options, ({ id }) => this.#node.manager.statusOf(id).state),
     });
@@ -277,7 +277,7 @@ export class HostCluster implements ClusterOperations {
     await this.#node.manager.removeNode(id, { force });
   }
 
-  /** Runs `work`, which makes this host a node of a cluster. */
+  /** Runs `work`, which creates, joins or restores a cluster, and returns the new membership. */
   async #become(work: () => ReturnType<ClusterNode["join"]>): Promise<ClusterMembership> {
     const { cluster, node } = await this.#membership.run("", work);
     return {
@@ -294,12 +294,12 @@ export class HostCluster implements ClusterOperations {
     );
   }
 
-  /** Returns the most urgent thing that a user has to know about a node, or an empty text. */
+  /** Returns the most urgent status message for a node, or "" if there is none. */
   #messageAbout({ id, isNamesake }: NodeRecord, losses: readonly Loss[]): string {
     const { manager } = this.#node;
     if (!this.#node.hasQuorum)
       return "its status may be old, because this manager has no quorum: see weft doctor";
-    // These come before the status, because a thief can choose the node's status.
+    // Check for stolen keys first, because an attacker holding them controls the reported status.
     if (isContested(manager.store, id))
       return "two machines have its keys, and one may be a thief: remove the node, and let it join again";
     const addresses = manager.rotation.addressesToConfirm(id);
@@ -311,7 +311,8 @@ export class HostCluster implements ClusterOperations {
     const way = this.#node.wireguard.statusOf(id);
     if (state === "ready" && way?.isUp === false)
       return "this manager does not reach it by WireGuard: see weft doctor";
-    // A closed port is usually in the firewall of the receiver. But a node that does not reach its manager has the trouble itself.
+    // Attribute packet loss to the receiver, whose firewall is the usual cause. The exception is a node that
+    // can't reach its manager.
     const [loss, ...more] = losses.filter(
       ({ from, to, channel }) => (channel === "manager" ? from : to) === id,
     );
@@ -358,7 +359,7 @@ export class HostCluster implements ClusterOperations {
   }
 }
 
-/** weft cannot tell a router's address from a mistake. */
+/** Warns about a non-local advertise address, which could be either NAT or a mistake. */
 function routerWarnings(own: NodeRecord | undefined): readonly string[] {
   if (own?.wireguard === undefined || advertisedAddressOf(own) === own.wireguard.address) return [];
   const ports = `${own.wireguard.port}/udp${own.role === "manager" ? " and the managers' TCP port" : ""}`;
@@ -367,7 +368,7 @@ function routerWarnings(own: NodeRecord | undefined): readonly string[] {
   ];
 }
 
-/** This subnet is reserved for tests (RFC 2544), so no LAN, no provider and no other VPN should have it. */
+/** Reserved for benchmarking (RFC 2544), so unlikely to clash with a LAN, ISP or another VPN. */
 const defaultWireguardSubnet = "198.19.0.0/16";
 
 function wireguardSubnetOf({ Wireguard, WireguardSubnet }: ClusterInit): Prefix | undefined {
@@ -391,7 +392,7 @@ function addressesOf({
   };
 }
 
-/** Docker's users add the managers' port to a node's address. Throws INVALID_ADDRESS for another port than `port`. */
+/** Strips the port from a Docker-style advertise address. Throws INVALID_ADDRESS if not `port`. */
 function withoutPort(text: string | undefined, port: number): string | undefined {
   if (!text) return text;
   const address = parseManager(text, port);
@@ -402,7 +403,7 @@ function withoutPort(text: string | undefined, port: number): string | undefined
   );
 }
 
-/** Reads HOST, HOST:PORT, an IPv6 address, or [ADDRESS]:PORT. Throws INVALID_ADDRESS. */
+/** Parses HOST, HOST:PORT, an IPv6 address, or [ADDRESS]:PORT. Throws INVALID_ADDRESS. */
 function parseManager(text: string, defaultPort = managerPort): ManagerAddress {
   const [, bracketed, plain, digits] =
     /^(?:\[([^\]]+)\]|([^:]+|[^:]*:[^:]*:.*))(?::(\d{1,5}))?$/.exec(text) ?? [];

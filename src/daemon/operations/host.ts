@@ -59,11 +59,10 @@ import { type PortBinding, parseExposed } from "../../ports/index.ts";
 import { type Launcher, readLog } from "../../runtime/index.ts";
 import type { DaemonConfig } from "../config.ts";
 
-/** The parts of a daemon that {@link Host} uses. */
 export interface HostInit {
   readonly controller: Controller;
   readonly cluster: Pick<ClusterNode, "health" | "member">;
-  /** Returns the name of this host in flows and traces. */
+  /** Returns this host's name as shown in flow logs and traces. */
   readonly name: () => string;
   readonly checkTraffic: () => Promise<readonly Finding[]>;
   readonly checkNames: () => Promise<readonly Finding[]>;
@@ -82,7 +81,7 @@ export interface HostInit {
   readonly engines: () => Promise<readonly Engine[]>;
 }
 
-/** Describes the host and its sandboxes, and checks the host. */
+/** Implements the API for inspecting and diagnosing the host and its containers. */
 export class Host implements HostOperations {
   readonly #init: HostInit;
   readonly #startedAt: number;
@@ -155,7 +154,7 @@ export class Host implements HostOperations {
     const { registry, clock, manager, launcher } = this.#init;
     const { id, name, config } = registry.find(reference);
     const ended = manager.wait(id, signal);
-    ended.catch(() => {}); // nobody may be reading any more
+    ended.catch(() => {}); // the reader may be gone
     const span = {
       since: since === undefined ? undefined : parseTime("since", since, clock.now()),
       until: until === undefined ? undefined : parseTime("until", until, clock.now()),
@@ -297,12 +296,12 @@ export class Host implements HostOperations {
     },
   };
 
-  /** Returns the ports of the host that lead to a sandbox now. */
+  /** Returns a container's current host port bindings. */
   #bindings(id: Id): readonly PortBinding[] {
     return this.#init.manager.openSandboxes.get(id)?.ports() ?? [];
   }
 
-  /** Returns a network's name. Stopped sandboxes may still have the name of a removed network. */
+  /** Resolves a network name, tolerating removed networks that stopped containers may still list. */
   #networkName(reference: string): string {
     try {
       return this.#init.controller.network(reference).name;
@@ -324,10 +323,10 @@ export class Host implements HostOperations {
   }
 }
 
-/** The states of Docker's containers. weft's sandboxes are never in the last three. */
+/** Docker's container states. weft never uses the last three. */
 const dockerStates = ["created", "running", "restarting", "exited", "paused", "removing", "dead"];
 
-/** Returns true if a list shows the sandbox by default: its command is running or restarting, or it has none. */
+/** Whether a container is listed by default: it is running, restarting, or has no command. */
 function isListed(record: ContainerRecord): boolean {
   const status = statusOf(record);
   return status === "running" || status === "restarting" || record.config.Command === undefined;

@@ -19,7 +19,7 @@ import { isMountPoint } from "../../kernel/index.ts";
 import { removeTree } from "../../runtime/index.ts";
 import { readConfig } from "../config.ts";
 
-/** The result of a check of the store. */
+/** The result of a store integrity check. */
 export interface StoreReport {
   readonly schemaVersion: number;
   /** The number of commits so far. */
@@ -27,14 +27,14 @@ export interface StoreReport {
   readonly entries: number;
 }
 
-/** The names of weft's own files and folders in a daemon's two folders, which can be the same folder. */
+/** Matches the entries that weft creates in its root and run directories, which may be the same. */
 const ownEntries =
   /^(store|etcd|containers|images|volumes|files|run|lock|drivers\.json|weft\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|gossip\.sock|backup-.*|probe-.*)$/;
 
-/** ext4's folder for recovered files, in the top folder of a disk. */
+/** Created by ext4 at the root of each file system. */
 const diskFolder = "lost+found";
 
-/** Refuses folders with other files, because a purge removes the folders. Throws DIRECTORY_NOT_OWNED. */
+/** Throws DIRECTORY_NOT_OWNED if a directory contains unrelated files, which a purge would delete. */
 export function refuseOtherFiles({ root, run }: Folders): void {
   for (const folder of [root, run]) {
     const other = foreignEntry(folder);
@@ -44,8 +44,8 @@ export function refuseOtherFiles({ root, run }: Folders): void {
 }
 
 /**
- * Closes the state directory to other users, even if it existed before. A directory that also holds the API socket or someone else's
- * files is left alone; weft's subdirectories are private in any case.
+ * Restricts the state directory to root, even if it already existed. A directory that also holds the API
+ * socket or unrelated files is left alone; weft's subdirectories are always private.
  */
 export function makeStatePrivate({ root, run }: Folders): void {
   if (!existsSync(root) || `${run}/`.startsWith(`${root}/`) || foreignEntry(root) !== undefined) return;
@@ -57,7 +57,7 @@ function foreignEntry(folder: string): string | undefined {
   return entriesOf(folder).find((name) => !ownEntries.test(name) && name !== diskFolder);
 }
 
-/** Removes a daemon's directory, except for the entry named `keep`. A mount point or symbolic link is only emptied. */
+/** Removes a daemon directory, except for the entry `keep`. A mount point or symlink is emptied. */
 export async function removeFolder(folder: string, keep?: string): Promise<void> {
   const names = entriesOf(folder);
   const unwanted = names.filter((name) => name !== diskFolder && name !== keep);
@@ -69,17 +69,17 @@ export async function removeFolder(folder: string, keep?: string): Promise<void>
   for (const path of paths) await removeTree(path);
 }
 
-/** Lists a directory. Returns nothing if it does not exist. */
+/** Lists a directory, treating a missing one as empty. */
 export function entriesOf(folder: string): readonly string[] {
   return existsSync(folder) ? readdirSync(folder) : [];
 }
 
-/** Checks a configuration file. Throws INVALID_CONFIG. */
+/** Validates a config file. Throws INVALID_CONFIG. */
 export async function checkConfig(file: string): Promise<void> {
   readConfig(file);
 }
 
-/** Returns the doctor's report without a daemon at `socket`: what this kernel and host offer. */
+/** Runs the kernel and host checks of `weft doctor` when no daemon is listening on `socket`. */
 export async function examineHost(socket: string): Promise<readonly Finding[]> {
   const facts = new LinuxFacts("/proc/self/ns/net");
   try {
@@ -93,11 +93,12 @@ export async function examineHost(socket: string): Promise<readonly Finding[]> {
 }
 
 /**
- * Replaces the store with a backup, and keeps the old store next to it. Throws CONTROLLER_RUNNING, and STORE if the
- * data is not a backup.
+ * Replaces the store with a backup, and keeps the old store next to it. Throws CONTROLLER_RUNNING, and STORE
+ * if the data is not a backup.
  */
 export async function restoreStore({ root, run }: Folders, backup: Uint8Array): Promise<void> {
-  // LMDB can only check a file. The run directory is normally a tmpfs, which keeps this plaintext copy off the disk.
+  // LMDB can only check a file. The run directory is normally a tmpfs, which keeps this plaintext copy off
+  // the disk.
   mkdirSync(run, { recursive: true, mode: 0o755 });
   const directory = mkdtempSync(join(run, "backup-"));
   try {
@@ -115,7 +116,7 @@ export async function restoreStore({ root, run }: Folders, backup: Uint8Array): 
   }
 }
 
-/** Reads the whole store. A daemon may be running. Throws STORE with advice if the store is damaged. */
+/** Validates the whole store, even while a daemon runs. Throws STORE with advice if it is corrupt. */
 export async function checkStore({ root }: Folders): Promise<StoreReport> {
   const { schema, revision, entries } = await checkRecords({ root });
   return { schemaVersion: schema, revision, entries };

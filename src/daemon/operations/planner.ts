@@ -14,7 +14,7 @@ import {
 } from "../../runtime/index.ts";
 import { Host, type HostInit } from "./host.ts";
 
-/** The parts of the real host that a plan needs. */
+/** The real host's components that a dry run needs. */
 export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "plan"> {
   readonly controller: Controller;
   readonly random: Random;
@@ -22,8 +22,8 @@ export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "pl
 }
 
 /**
- * Plans a request. Runs the request on a copy of this host in memory, with the same records and the same code. The
- * copy's kernel only records its changes. The real host does not change, and no command is started or signalled.
+ * Dry-runs a request against an in-memory copy of this host, using the same records and code. The copy's
+ * kernel only records changes. The real host is not modified, and no container is started or signaled.
  */
 export async function planRequest(init: PlannerInit, request: PlanRequest): Promise<Plan> {
   const twin = await init.controller.twin();
@@ -37,13 +37,13 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       registry,
       runner,
       images: init.images,
-      volumes: { open: async ({ Name }) => Name, release: async () => {} }, // a plan creates no volume
-      clock: withoutTimers(clock), // restarts that are due are not part of the request
+      volumes: { open: async ({ Name }) => Name, release: async () => {} }, // don't create volumes
+      clock: withoutTimers(clock), // keep pending restarts out of the plan
       jobs: new Jobs({ clock: withoutTimers(clock), random, log: { info: () => {}, warn: () => {} } }),
       random,
       config,
       emit: () => {},
-      onError: () => {}, // the answer of the request has the error
+      onError: () => {}, // the response carries the error
     });
     await manager.restore();
     const networks = new HostNetworks({
@@ -88,7 +88,7 @@ function refuse(): never {
   );
 }
 
-/** A request for a network of the cluster has a planned route, but reaches the cluster. */
+/** Network API routes support dry runs, but calls that would reach the cluster must be rejected. */
 const unplannedNetworks: HostNetworksInit["cluster"] = {
   isJoined: false,
   create: refuse,
@@ -99,7 +99,7 @@ const unplannedNetworks: HostNetworksInit["cluster"] = {
   absent: () => [],
 };
 
-/** Returns a clock on which no wait ever ends. */
+/** Returns a clock whose sleeps never resolve. */
 function withoutTimers(clock: Clock): Clock {
   return {
     now: () => clock.now(),
@@ -109,12 +109,12 @@ function withoutTimers(clock: Clock): Clock {
   };
 }
 
-/** The id of a container without one. Nobody reads it. */
+/** Placeholder for a container with no ID. Never read. */
 const nothing = "" as Id;
-/** A process that does not exist. */
+/** Placeholder for a process that was never started. */
 const nobody: ProcessIdentity = { pid: 0, startTicks: 0, bootId: "" };
 
-/** Records the commands and signals of a plan instead of starting and sending them. */
+/** Records container starts and signals for a dry run instead of performing them. */
 class PlannedRunner implements CommandRunner {
   readonly steps: Plan["Steps"][number][] = [];
 
@@ -130,7 +130,7 @@ class PlannedRunner implements CommandRunner {
     };
   }
 
-  /** Treats every command as running. */
+  /** Treats every container as running. */
   async find(id: Id, process: ProcessIdentity): Promise<FoundContainer> {
     return { state: "running", container: this.#container(id, process) };
   }
@@ -148,7 +148,7 @@ class PlannedRunner implements CommandRunner {
     });
     let isKilled = false;
     const signal = (name: string) => {
-      if (isKilled) return; // no process is left that could get it
+      if (isKilled) return; // the process is already dead
       isKilled = parseSignal(name) === parseSignal("SIGKILL");
       this.steps.push({ Step: "signal", Object: `process ${process.pid}`, Value: { signal: name } });
     };

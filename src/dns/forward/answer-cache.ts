@@ -1,7 +1,6 @@
 import type { LookupResult } from "./lookup.ts";
 import { isPositive } from "./upstream-answer.ts";
 
-/** Limits of an {@link AnswerCache}. */
 export interface CacheLimits {
   readonly entries: number;
   /** Includes messages, keys and an estimate of the overhead. */
@@ -11,23 +10,22 @@ export interface CacheLimits {
 /** 20,000 answers, in at most 16 MiB. */
 export const defaultCacheLimits: CacheLimits = { entries: 20_000, bytes: 16 << 20 };
 
-/** Longest time in seconds for which answers are kept, and for which negative answers and failures are kept. */
+/** Maximum TTLs for positive answers, and for negative answers and failures. */
 const longestLifeSeconds = 3600;
 const longestNegativeLifeSeconds = 300;
 /** Estimated size of an entry without its message, TTL offsets and key. */
 const overheadBytes = 500;
 const ttlOffsetBytes = 8;
 
-/** A cached result. */
 export interface CachedResult {
   readonly result: LookupResult;
-  /** In ms, on the clock of the caller. */
+  /** In ms, on the caller's clock. */
   readonly storedAt: number;
   readonly expiresAt: number;
   readonly bytes: number;
 }
 
-/** The results that belong to one owner. */
+/** The cache entries charged to one owner. */
 interface Share {
   /** Least recently used first. */
   readonly entries: Map<string, CachedResult>;
@@ -35,19 +33,19 @@ interface Share {
 }
 
 /**
- * Caches the results of lookups until they expire. All callers share the results, but each result belongs to the owner
- * whose query caused the lookup.
+ * Caches lookup results until they expire. Entries are shared by all callers, but each is charged to the
+ * owner whose query triggered the lookup.
  *
- * When the cache is full, it first drops results whose owner is gone, then results of the owner that has the most. In
- * both cases the least recently used result goes first. An owner that asks for very many names thus displaces only its
- * own results. There is no timer: expired results are removed when they are requested or displaced.
+ * When full, the cache evicts entries of removed owners first, then those of the largest owner, in LRU order.
+ * An owner that queries many names therefore only evicts its own entries. There is no timer: expired entries
+ * are removed on access or eviction.
  */
 export class AnswerCache<Owner> {
   readonly #limits: CacheLimits;
-  /** The share that contains each key. */
+  /** Maps each key to the share that holds it. */
   readonly #index = new Map<string, Share>();
   readonly #shares = new Map<Owner, Share>();
-  /** Shares whose owners are gone, in the order in which they left. Empty shares are removed. */
+  /** Non-empty shares of removed owners, in order of removal. */
   readonly #ownerless = new Set<Share>();
   #bytes = 0;
 
@@ -55,10 +53,7 @@ export class AnswerCache<Owner> {
     this.#limits = limits;
   }
 
-  /**
-   * Returns the result for `key`, or undefined if there is none or it has expired. If its owner is gone, `asker`
-   * becomes the new owner.
-   */
+  /** Returns the unexpired result for `key`, if any. An orphaned entry is reassigned to `asker`. */
   get(key: string, now: number, asker: Owner): CachedResult | undefined {
     const share = this.#index.get(key);
     const entry = share?.entries.get(key);
@@ -77,7 +72,7 @@ export class AnswerCache<Owner> {
     return entry;
   }
 
-  /** Stores `result` for `owner`, unless it must not be cached or exceeds the size of the cache. */
+  /** Stores `result` for `owner`, unless it is uncacheable or larger than the whole cache. */
   put(key: string, result: LookupResult, now: number, owner: Owner): void {
     const lifeMs = lifeSecondsOf(result) * 1000;
     const bytes = bytesOf(key, result);
@@ -87,7 +82,7 @@ export class AnswerCache<Owner> {
     while (this.#bytes > this.#limits.bytes || this.#index.size > this.#limits.entries) this.#dropOne();
   }
 
-  /** Removes `owner`. Its results stay until they expire or the space is needed. */
+  /** Removes `owner`. Its entries stay until they expire or are evicted. */
   disown(owner: Owner): void {
     const share = this.#shares.get(owner);
     if (share === undefined) return;
@@ -102,7 +97,7 @@ export class AnswerCache<Owner> {
     this.#bytes = 0;
   }
 
-  /** Current size, including expired results that are not removed yet. */
+  /** The current size, including expired entries not yet removed. */
   get size(): { readonly entries: number; readonly bytes: number } {
     return { entries: this.#index.size, bytes: this.#bytes };
   }

@@ -11,13 +11,12 @@ interface Part {
 }
 
 /**
- * Encodes the response to `query` from an upstream server's answer that is `ageSeconds` old. The response has at most
- * `limit` bytes; `limit` must be at least 512. If the answer is too long, the additional section is left out first,
- * then the authority section if there are answers (RFC 2181 §9). The TC flag is set if answers are missing.
+ * Builds the response to `query` from an upstream answer that is `ageSeconds` old, in at most `limit` bytes
+ * (minimum 512). If it doesn't fit, the additional section is dropped first, then the authority section if
+ * there are answer records (RFC 2181 §9). TC is set if answer records were dropped.
  *
- * The id, the spelling of the name, and the RD and CD flags are the client's. The response code and the records are the
- * server's. AA is never set, because the answer is not authoritative. AD is only set if the client asked for it with AD
- * or DO (RFC 6840 §5.8).
+ * The ID, name casing, and RD and CD flags come from the query; RCODE and the records come from upstream. AA
+ * is never set. AD is set only if the query had AD or DO (RFC 6840 §5.8).
  */
 export function encodeClientAnswer(
   query: Query,
@@ -62,10 +61,10 @@ function partThatFits(answer: UpstreamAnswer, room: number): Part {
   for (let fitting = answers; fitting >= 0; fitting--) {
     const end = endOfRecords(answer, fitting);
     if (end > room) continue;
-    // Without answers, the authority section is the result, and it did not fit.
+    // With no answer records, the authority section is essential, so dropping it counts as truncation.
     return { end, counts: [fitting, 0, 0], truncated: truncated || fitting < answers || answers === 0 };
   }
-  return { end: endOfRecords(answer, 0), counts: [0, 0, 0], truncated: true }; // never: a question fits into 512 bytes
+  return { end: endOfRecords(answer, 0), counts: [0, 0, 0], truncated: true }; // unreachable: questions always fit
 }
 
 /** Returns the offset after the first `count` records. */

@@ -7,48 +7,45 @@ import { readUpstreamReply, type UpstreamAnswer, type UpstreamReply } from "./up
 import { encodeUpstreamQuery, type UpstreamQuestion } from "./upstream-question.ts";
 import type { UpstreamServer } from "./upstream-server.ts";
 
-/** Callbacks of a socket. They are not called before the socket is returned to its opener, nor after it is closed. */
+/** Socket callbacks. Never called before the open call returns or after the socket is closed. */
 export interface UpstreamSocketEvents {
-  /** A complete message has arrived. The callback may keep it. */
+  /** Called for each complete message. The callback may retain the buffer. */
   readonly message: (message: Uint8Array) => void;
-  /** No message can arrive any more, because the connection was refused, has ended, or the server is unreachable. */
+  /** Called when the connection is refused or closed, or the server is unreachable. */
   readonly failed: () => void;
 }
 
-/** A socket that has sent a query and waits for messages. */
+/** A socket that has sent a query and is waiting for a response. */
 export interface UpstreamSocket {
   close(): void;
 }
 
-/** Opens sockets to upstream servers. Tests inject an implementation that they control. */
+/** Opens sockets to upstream servers. Tests inject a fake. */
 export interface UpstreamSockets {
   /**
-   * Sends `query` over UDP from a new socket with its own port, in the server's network namespace. Throws if this is
-   * impossible, for example because the namespace is gone.
+   * Sends `query` from a new UDP socket with a fresh source port, in the server's network namespace. Throws
+   * on failure, for example if the namespace is gone.
    */
   udp(server: UpstreamServer, query: Uint8Array, events: UpstreamSocketEvents): UpstreamSocket;
   /** Like {@link udp}, but over a new TCP connection. */
   tcp(server: UpstreamServer, query: Uint8Array, events: UpstreamSocketEvents): UpstreamSocket;
 }
 
-/** The result of asking one server. */
+/** The result of querying one upstream server. */
 export type Outcome =
   | UpstreamAnswer
   /** The server answered with an error code other than NXDOMAIN. */
   | { readonly kind: "refusal"; readonly rcode: number }
   /** The server could not be reached, or sent a malformed answer. */
   | { readonly kind: "failed" }
-  /** The query could not be sent, for example because the server's network namespace is gone or there is no route. */
+  /** The query could not be sent, for example because the namespace is gone or there is no route. */
   | { readonly kind: "not-sent" }
   /** The query was not sent, because the sandbox has too many open sockets. */
   | { readonly kind: "no-socket" };
 
-/** The dependencies of an {@link Exchange}. */
 export interface ExchangeTools {
   readonly sockets: UpstreamSockets;
-  /**
-   * Generates query ids. They must be unpredictable: only the id and the source port protect against forged answers.
-   */
+  /** Generates query IDs. Must be unpredictable: only the ID and source port prevent spoofing. */
   readonly random: Random;
   /** Returns the time in ms from a monotonic clock. */
   readonly now: () => number;
@@ -58,15 +55,15 @@ export interface ExchangeTools {
 }
 
 /**
- * Number of messages that do not match the query before weft stops trusting UDP and asks over TCP, where nobody can
- * inject answers. The same number over TCP ends the exchange.
+ * After this many mismatched UDP responses, assume spoofing and retry over TCP. The same number over TCP
+ * fails the exchange.
  */
 const maxStrayMessages = 16;
 
 /**
- * Asks one server one question, over UDP first, and over TCP if the answer was truncated. An exchange ends with a
- * single call of `done`, possibly during {@link begin}, or with {@link close}. It has no timeout; callers must close
- * it.
+ * Sends one query to one server over UDP, falling back to TCP if the answer is truncated. Calls `done`
+ * exactly once, possibly synchronously from {@link begin}, unless {@link close} is called first. There is no
+ * timeout, so callers must close it.
  */
 export class Exchange {
   readonly #upstream: Upstream;
@@ -80,12 +77,12 @@ export class Exchange {
   #socket: UpstreamSocket | undefined;
   #open = false;
   #strays = 0;
-  /** Whether the query has no EDNS because the server refused EDNS or did not answer a query with it. */
+  /** Whether EDNS was disabled because the server rejected or ignored an EDNS query. */
   #avoidsEdns: boolean;
-  /** The truncated answer over UDP, while the full answer is requested over TCP. */
+  /** The truncated UDP answer, kept as a fallback while retrying over TCP. */
   #truncated: UpstreamAnswer | undefined;
 
-  /** `isRetry` tells that the server did not answer an earlier query. */
+  /** `isRetry` is true if the server did not answer an earlier query. */
   constructor(
     upstream: Upstream,
     question: UpstreamQuestion,
@@ -112,7 +109,7 @@ export class Exchange {
     this.#done({ kind: "no-socket" });
   }
 
-  /** Ends the exchange without calling `done`. */
+  /** Cancels the exchange without calling `done`. */
   close(): void {
     if (!this.#open) return;
     this.#open = false;
@@ -120,7 +117,7 @@ export class Exchange {
     this.#tools.places.release(this.#upstream);
   }
 
-  /** Sends the question from a new socket, with a new id. */
+  /** Sends the query from a new socket with a new ID. */
   #send(transport: "udp" | "tcp"): void {
     const { sockets, counters, random } = this.#tools;
     this.#socket?.close();
@@ -135,7 +132,7 @@ export class Exchange {
         failed: () => this.#fail(),
       });
     } catch {
-      // The namespace is gone, there is no route, or no descriptor is left. The client gets SERVFAIL.
+      // The namespace is gone, there is no route, or we're out of descriptors. The client gets SERVFAIL.
       this.#end(this.#truncated ?? { kind: "not-sent" });
       return;
     }
@@ -177,13 +174,13 @@ export class Exchange {
   }
 
   /**
-   * Ends the exchange, or repeats the query without EDNS. The server may refuse only this name, so the refusal does not
-   * count as a failure of the server.
+   * Handles an error response, retrying without EDNS if that may be the cause. The error may be specific to
+   * this name, so it doesn't count against the server's health.
    */
   #handleRefusal(code: number): void {
     const notUnderstood = code === rcode.FORMERR || code === rcode.NOTIMP;
     if (this.#edns && notUnderstood) {
-      this.#edns = false; // the server does not know EDNS (RFC 6891 §7)
+      this.#edns = false; // no EDNS support (RFC 6891 §7)
       this.#avoidsEdns = true;
       this.#send(this.#transport);
       return;

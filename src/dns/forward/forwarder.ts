@@ -15,21 +15,21 @@ import { type UpstreamQuestion, upstreamQuestion } from "./upstream-question.ts"
 import { type Forwarding, usableServers } from "./upstream-server.ts";
 import { type UpstreamSet, UpstreamSets } from "./upstream-sets.ts";
 
-/** Limits of a {@link Forwarder}. Each limit is shared fairly, see FairShare and SocketPlaces. */
+/** Forwarding limits, each shared fairly among its users. See `FairShare` and `SocketPlaces`. */
 export interface ForwardLimits {
-  /** Simultaneous lookups, shared between sandboxes. */
+  /** Maximum concurrent lookups across all sandboxes. */
   readonly lookups: number;
-  /** Queries that wait for lookups, shared between sandboxes. */
+  /** Maximum queries waiting on lookups, across all sandboxes. */
   readonly waiting: number;
-  /** Open sockets, shared between upstream servers, and for each server between sandboxes. */
+  /** Maximum open sockets, divided among upstream servers and then among each server's sandboxes. */
   readonly sockets: number;
   readonly cache: CacheLimits;
 }
 
 /**
- * The default limits. One sandbox can use at most half of the lookups, 1,024, which is Docker's limit per container
- * (moby: daemon/libnetwork/resolver.go, maxConcurrent). A server that does not answer can hold at most half of the
- * sockets, 1,536, and the queries of one sandbox to one server at most a third, 1,024.
+ * With these defaults, one sandbox can use at most half the lookups (1,024), matching Docker's per-container
+ * limit (moby: daemon/libnetwork/resolver.go, maxConcurrent). An unresponsive server can tie up at most half
+ * the sockets (1,536), and one sandbox's queries to one server at most a third (1,024).
  */
 export const defaultForwardLimits: ForwardLimits = {
   lookups: 2048,
@@ -38,18 +38,16 @@ export const defaultForwardLimits: ForwardLimits = {
   cache: defaultCacheLimits,
 };
 
-/** The dependencies of a {@link Forwarder}. */
 export interface ForwarderInit extends Omit<LookupTools, "places"> {
   readonly limits: ForwardLimits;
 }
 
-/** The current state of forwarding. */
 export interface ForwardStats {
-  /** All upstream servers that sandboxes use. */
+  /** All upstream servers in use. */
   readonly upstreams: readonly UpstreamStatus[];
   readonly cacheEntries: number;
   readonly cacheBytes: number;
-  /** Running lookups. */
+  /** The number of in-flight lookups. */
   readonly lookups: number;
 }
 
@@ -61,7 +59,7 @@ interface SandboxForwarding {
   readonly forward: Forward;
 }
 
-/** A query that waits for a lookup. */
+/** A client query waiting on a lookup. */
 interface Waiter {
   readonly sandbox: Id;
   readonly query: Query;
@@ -71,14 +69,15 @@ interface Waiter {
 
 interface PendingLookup {
   readonly lookup: Lookup;
-  /** The sandbox that this lookup counts for. */
+  /** The sandbox whose quota this lookup counts against. */
   readonly owner: Id;
   waiters: Waiter[];
 }
 
 /**
- * Forwards queries for names that a sandbox's networks do not know to its upstream servers. Sandboxes with the same
- * servers share cached answers and lookups. The state of a server is shared by all sandboxes that use it.
+ * Forwards queries for names outside a sandbox's networks to its upstream servers. Sandboxes with the same
+ * servers share cached answers and in-flight lookups. Server health is shared by all sandboxes that use the
+ * server.
  */
 export class Forwarder {
   readonly #init: ForwarderInit;
@@ -101,7 +100,7 @@ export class Forwarder {
     this.#waitingPlaces = new FairShare(init.limits.waiting);
   }
 
-  /** Sets the upstream servers of `sandbox` for new queries. Running lookups continue with the old servers. */
+  /** Sets a sandbox's upstream servers. In-flight lookups continue with the old ones. */
   set(sandbox: Id, forwarding: Forwarding): void {
     const before = this.#sandboxes.get(sandbox);
     const servers = usableServers(forwarding);
@@ -112,7 +111,7 @@ export class Forwarder {
         set: this.#sets.acquire(servers),
         tools: { ...this.#init, places: this.#sockets.of(sandbox) },
         forward: withSearch((request) => {
-          const current = this.#sandboxes.get(sandbox); // a search has several queries, and `own` may be gone meanwhile
+          const current = this.#sandboxes.get(sandbox); // the config may change between the queries of a search
           return current === undefined ? undefined : this.#forward(current, request);
         }, forwarding.search ?? []),
       };
@@ -121,12 +120,12 @@ export class Forwarder {
     if (before !== undefined) this.#sets.release(before.set);
   }
 
-  /** Returns how to ask the upstream servers of `sandbox`, or undefined if it has none. */
+  /** Returns a sandbox's forwarding function, or undefined if it has no upstream servers. */
   upstreamsOf(sandbox: Id): Forward | undefined {
     return this.#sandboxes.get(sandbox)?.forward;
   }
 
-  /** Removes `sandbox`. Its waiting queries get no answer. Lookups that no other sandbox waits for are cancelled. */
+  /** Removes `sandbox`, dropping its pending queries and canceling lookups with no other waiters. */
   remove(sandbox: Id): void {
     const forwarding = this.#sandboxes.get(sandbox);
     this.#sandboxes.delete(sandbox);
@@ -141,7 +140,7 @@ export class Forwarder {
     }
   }
 
-  /** Empties the cache. Running lookups continue, and their results are cached. */
+  /** Clears the cache. In-flight lookups continue, and their results are still cached. */
   flushCache(): void {
     this.#cache.clear();
   }
@@ -182,7 +181,7 @@ export class Forwarder {
     }
     if (!this.#mayWait(sandbox, key)) {
       counters.limited++;
-      return encodeRefusal(query, rcode.SERVFAIL); // at once, so that the client does not wait in vain
+      return encodeRefusal(query, rcode.SERVFAIL); // fail fast instead of letting the client time out
     }
     return new Promise((resolve) => {
       const waiter = { sandbox, query: copyQuery(query), limit, resolve };
@@ -195,7 +194,7 @@ export class Forwarder {
     });
   }
 
-  /** Takes the places that a new query needs. Returns false if one of them is not available. */
+  /** Acquires the slots that a new query needs. Returns false if a limit has been reached. */
   #mayWait(sandbox: Id, key: string): boolean {
     if (!this.#waitingPlaces.take(sandbox)) return false;
     if (this.#lookups.has(key) || this.#lookupPlaces.take(sandbox)) return true;
@@ -211,7 +210,7 @@ export class Forwarder {
   ): void {
     const lookup = new Lookup(set.upstreams, question, tools, (result) => {
       this.#end(key, result);
-      this.#probes.begin(set.upstreams); // the lookup may have raised doubts about a server
+      this.#probes.begin(set.upstreams); // the lookup may have marked a server as suspect
     });
     this.#lookups.set(key, { lookup, owner: sandbox, waiters: [waiter] });
     this.#probes.begin(set.upstreams, question);
@@ -220,9 +219,9 @@ export class Forwarder {
 
   #end(key: string, result: LookupResult): void {
     const pending = this.#lookups.get(key);
-    if (pending === undefined) return; // never: a lookup ends once
+    if (pending === undefined) return; // unreachable
     this.#forget(key, pending);
-    const [first] = pending.waiters; // its sandbox still exists; the owner's may be gone
+    const [first] = pending.waiters; // unlike the owner, a waiter's sandbox must exist
     if (first !== undefined) this.#cache.put(key, result, this.#init.now(), first.sandbox);
     for (const waiter of pending.waiters) {
       this.#answer(waiter, encodeResult(waiter.query, result, 0, waiter.limit));
@@ -250,17 +249,11 @@ function encodeResult(query: Query, result: LookupResult, ageSeconds: number, li
   return encodeClientAnswer(query, result, ageSeconds, limit);
 }
 
-/**
- * The range of query types that ask for a transfer or a transaction instead of a record: TKEY, TSIG, IXFR and AXFR (RFC
- * 6895 §3.1).
- */
+/** The range of transaction and zone transfer QTYPEs: TKEY, TSIG, IXFR and AXFR (RFC 6895 §3.1). */
 const firstTransaction = 249;
 const lastTransaction = 252;
 
-/**
- * Whether queries of this type are refused instead of forwarded: OPT, TKEY, TSIG and zone transfers. Zone transfers
- * have several response messages.
- */
+/** Whether this QTYPE gets REFUSED: OPT, TKEY, TSIG, and zone transfers, which span many messages. */
 function isRefusedType(type: number): boolean {
   return type === recordType.OPT || (type >= firstTransaction && type <= lastTransaction);
 }

@@ -8,14 +8,12 @@ import { largestTcpBytes } from "../protocol.ts";
 import type { UpstreamSocket, UpstreamSocketEvents, UpstreamSockets } from "./exchange.ts";
 import { portOf, type UpstreamServer } from "./upstream-server.ts";
 
-/**
- * Shortest and longest delay between two reads, in ms. The first delay is short because the server is on the same link.
- */
+/** Minimum and maximum polling intervals. The minimum is short because the server is on-link. */
 const firstPollMs = 1;
 const longestPollMs = 50;
-/** The delay before the next read, as a fraction of the time since the query. */
+/** The polling interval, as a fraction of the time since the query was sent. */
 const pollShare = 1 / 4;
-/** Largest UDP message in bytes. */
+/** Maximum UDP message size in bytes. */
 const largestDatagram = 65_535;
 
 /** Opens real sockets in the network namespace of each server. */
@@ -26,10 +24,7 @@ function peerOf(server: UpstreamServer): Peer {
   return { address, port: portOf(server), ...compact({ zone, source }) };
 }
 
-/**
- * Opens the namespace by its path each time. A cached descriptor would keep a sandbox's namespace and its interfaces
- * alive after the sandbox has ended.
- */
+/** Reopens the namespace each time: a cached fd would keep it alive after its sandbox is deleted. */
 function openUdp(server: UpstreamServer, query: Uint8Array, events: UpstreamSocketEvents): UpstreamSocket {
   const peer = peerOf(server);
   const fd = openUdpTo(server.netns, peer);
@@ -42,11 +37,11 @@ function openUdp(server: UpstreamServer, query: Uint8Array, events: UpstreamSock
   }
 }
 
-/** Reads answers with a socket of Node, which takes over `fd`. */
+/** Reads responses through a Node socket, which takes ownership of `fd`. */
 function readSocket(fd: number, family: Family, events: UpstreamSocketEvents): UpstreamSocket {
   const socket = createSocket(family === 4 ? "udp4" : "udp6");
   try {
-    socket.bind({ fd, exclusive: true }); // also starts to read
+    socket.bind({ fd, exclusive: true }); // also starts reading
   } catch (error) {
     socket.close();
     throw error;
@@ -67,9 +62,9 @@ function readSocket(fd: number, family: Family, events: UpstreamSocketEvents): U
 }
 
 /**
- * Reads answers by polling, for sockets that Node cannot read. For a datagram from a link-local address, Node looks up
- * the name of the sender's interface in the network namespace of the thread instead of the socket's. If no interface
- * there has the index, Node drops the datagram. Closing the returned socket closes `fd`.
+ * Reads responses by polling, to work around a Node limitation. For a datagram from a link-local address,
+ * Node resolves the interface index in the thread's network namespace instead of the socket's, and drops the
+ * datagram if that fails. Closing the returned socket closes `fd`.
  */
 function pollSocket(fd: number, events: UpstreamSocketEvents): UpstreamSocket {
   const sent = performance.now();
@@ -110,7 +105,7 @@ function received(fd: number): Uint8Array | "failed" | undefined {
 }
 
 function openTcp(server: UpstreamServer, query: Uint8Array, events: UpstreamSocketEvents): UpstreamSocket {
-  // Node must not connect the socket: Node 26 fails to reach a link-local address in another network namespace.
+  // Connect the socket ourselves: Node 26 can't reach link-local addresses in another network namespace.
   const socket = new Socket({ fd: openTcpTo(server.netns, peerOf(server)), readable: true, writable: true });
   const framer = new Framer(largestTcpBytes);
   let open = true;

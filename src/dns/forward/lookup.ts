@@ -5,44 +5,41 @@ import { askingOrder, type Upstream } from "./upstream.ts";
 import { isPositive, type UpstreamAnswer } from "./upstream-answer.ts";
 import type { UpstreamQuestion } from "./upstream-question.ts";
 
-/** The dependencies of a {@link Lookup}. */
 export interface LookupTools extends ExchangeTools {
   readonly startTimer: StartTimer;
 }
 
-/** The result of asking the upstream servers. */
+/** The result of querying the upstream servers. */
 export type LookupResult =
   | UpstreamAnswer
   | {
       readonly kind: "failure";
-      /** The code from the last server that refused the query, or SERVFAIL if none did. */
+      /** The RCODE of the last error response, or SERVFAIL if there was none. */
       readonly rcode: number;
       /** How long the result may be cached, in seconds. */
       readonly lifeSeconds: number;
     };
 
 /**
- * How long a failure is cached, in seconds. Programs repeat failed queries at once, and each would wait for all servers
- * again. RFC 9520 §3.2 requires at least 1 s. A longer time would delay clients after the servers have recovered.
+ * How long failures are cached. Clients retry immediately, and each retry would wait on every server again.
+ * RFC 9520 §3.2 requires at least 1 s; any longer would delay recovery.
  */
 const failureLifeSeconds = 1;
 
-/** No query could be sent, for a reason on this host. This result is not cached. */
+/** The result when a local problem prevented sending any query. Never cached. */
 const notSent: LookupResult = { kind: "failure", rcode: rcode.SERVFAIL, lifeSeconds: 0 };
 
-/** A server without an answer for this time counts as silent, and is asked again. In ms. */
+/** Per-attempt timeout, after which a server is considered unresponsive and the query is resent. */
 export const silenceMs = 1500;
-/** Largest duration of a lookup, in ms. The resolvers of C libraries give up after 5 s. */
+/** Overall lookup timeout. libc resolvers give up after 5 s. */
 const lookupMs = 4500;
-/** A lookup sends at most one query to each server, and this many more. */
+/** Maximum retries per lookup, on top of one query per server. */
 const maxRepeats = 4;
 
 /** One query to one server. */
 interface Attempt {
   readonly upstream: Upstream;
-  /**
-   * Position of the server in the order of asking. Negative answers from servers with a smaller rank take precedence.
-   */
+  /** The server's position in query order. Negative answers from earlier servers take precedence. */
   readonly rank: number;
   readonly startedAt: number;
   state: "waiting" | "silent" | "over";
@@ -50,21 +47,21 @@ interface Attempt {
   timer: Timer | undefined;
 }
 
-/** A negative answer: the name does not exist, or has no record of the wanted type. */
+/** An NXDOMAIN or NODATA answer. */
 interface NegativeAnswer {
   readonly answer: UpstreamAnswer;
   readonly rank: number;
 }
 
 /**
- * Asks upstream servers a question until a server answers. The next server is also asked if a server takes longer than
- * usual, and at once if a server refuses the query or cannot be reached.
+ * Queries the upstream servers in order until one answers. The next server is tried in parallel if one is
+ * slower than usual, and immediately if one returns an error or is unreachable.
  *
- * The first answer with records wins. A negative answer counts only after all earlier servers in the list have answered
- * or had enough time. The first server may be a company's own, and know names that the next server does not.
+ * The first positive answer wins. A negative answer is accepted only once all earlier servers have answered
+ * or timed out, because the first may be a corporate server with names that the others don't have.
  *
- * Silent servers are asked again, each time from a new socket. The older sockets stay open for late answers. A lookup
- * ends with a single call of `done`, possibly during {@link begin}, or with {@link cancel}.
+ * Timed-out queries are resent from a new socket, and the old sockets stay open for late answers. `done` is
+ * called exactly once, possibly synchronously from {@link begin}, unless {@link cancel} is called first.
  */
 export class Lookup {
   readonly #question: UpstreamQuestion;
@@ -72,10 +69,7 @@ export class Lookup {
   readonly #done: (result: LookupResult) => void;
   readonly #attempts: Attempt[] = [];
   readonly #order: readonly Upstream[];
-  /**
-   * The servers of the current round, and how many of them have been asked. A new round repeats the query to silent
-   * servers.
-   */
+  /** This round's servers and how many have been queried. Later rounds retry unresponsive servers. */
   #round: readonly Upstream[];
   #askedInRound = 0;
   #step: Timer | undefined;
@@ -85,7 +79,7 @@ export class Lookup {
   #truncated: UpstreamAnswer | undefined;
   #refusal: number | undefined;
   #reached = false;
-  /** The smallest rank of a server that was not asked because the sandbox has too many open sockets. */
+  /** The rank of the first server skipped because the sandbox hit its socket limit. */
   #firstSkippedRank = Number.POSITIVE_INFINITY;
 
   constructor(
@@ -101,13 +95,13 @@ export class Lookup {
     this.#done = done;
   }
 
-  /** Asks the first server. */
+  /** Queries the first server. */
   begin(): void {
     this.#deadline = this.#tools.startTimer(lookupMs, () => this.#finishWithBest());
     this.#askNext();
   }
 
-  /** Ends the lookup without calling `done`. */
+  /** Cancels the lookup without calling `done`. */
   cancel(): void {
     this.#over = true;
     this.#step?.stop();
@@ -118,7 +112,7 @@ export class Lookup {
   #askNext(): void {
     this.#step?.stop();
     const upstream = this.#round[this.#askedInRound++];
-    if (upstream === undefined) return; // never: callers make sure that there is one
+    if (upstream === undefined) return; // unreachable: callers check first
     const { startTimer, now } = this.#tools;
     const isRetry = this.#attempts.some((attempt) => attempt.upstream === upstream);
     const attempt: Attempt = {
@@ -139,7 +133,7 @@ export class Lookup {
     attempt.exchange.begin();
   }
 
-  /** Asks the next server, or starts a new round with the servers that have not answered. */
+  /** Queries the next server, or starts a new round with those that have not answered. */
   #continue(): void {
     if (this.#askedInRound === this.#round.length) {
       const open = this.#order.filter((upstream) =>
@@ -175,7 +169,7 @@ export class Lookup {
     this.#proceed();
   }
 
-  /** Continues the lookup after a server's result did not end it. */
+  /** Continues the lookup after an inconclusive result. */
   #proceed(): void {
     if (this.#finishIfNegative()) return;
     if (this.#negative !== undefined) return; // only earlier servers can still change the result
@@ -188,10 +182,7 @@ export class Lookup {
     this.#step?.stop();
   }
 
-  /**
-   * Ends the lookup if there is a negative answer and no earlier server may still answer. Returns whether the lookup is
-   * over.
-   */
+  /** Finishes with the negative answer unless an earlier server may still reply. True if finished. */
   #finishIfNegative(): boolean {
     const negative = this.#negative;
     if (negative === undefined || this.#over) return this.#over;
@@ -201,15 +192,15 @@ export class Lookup {
   }
 
   /**
-   * Returns the result for a negative answer. If an earlier server was not asked because the sandbox has too many open
-   * sockets, the result is a failure. Otherwise one sandbox could exhaust its sockets, and thereby put a wrong negative
-   * answer into the cache that all sandboxes share.
+   * Returns the result for a negative answer, or a failure if an earlier server was skipped because of the
+   * sandbox's socket limit. Otherwise a sandbox could exhaust its sockets to poison the shared cache with a
+   * false negative answer.
    */
   #resultOf({ answer, rank }: NegativeAnswer): LookupResult {
     return this.#firstSkippedRank < rank ? notSent : answer;
   }
 
-  /** Ends the lookup with the best result so far, because the time is up or all servers have answered. */
+  /** Finishes with the best result so far, once the deadline passes or all attempts are done. */
   #finishWithBest(): void {
     const failure: LookupResult = this.#reached
       ? { kind: "failure", rcode: this.#refusal ?? rcode.SERVFAIL, lifeSeconds: failureLifeSeconds }
@@ -218,10 +209,7 @@ export class Lookup {
     this.#finish(negative ?? this.#truncated ?? failure, undefined);
   }
 
-  /**
-   * Ends the lookup with the result of the server with `rank`. Earlier servers that exceeded their usual time are
-   * recorded as silent.
-   */
+  /** Finishes with the result from server `rank`, recording a timeout for overdue earlier servers. */
   #finish(result: LookupResult, rank: number | undefined): void {
     if (this.#over) return;
     const now = this.#tools.now();

@@ -6,8 +6,8 @@ import type { Upstream } from "./upstream.ts";
 import type { UpstreamQuestion } from "./upstream-question.ts";
 
 /**
- * The question for the root's name servers, which every resolver can answer (RFC 8109 §3). A server that does not
- * answer it has a problem of its own. For other names, the servers of the name's zone may be the cause.
+ * A root NS query, which any resolver can answer (RFC 8109 §3), so a failure points to the server itself.
+ * With other names, the zone's authoritative servers could be at fault.
  */
 const rootServers: UpstreamQuestion = {
   key: "probe",
@@ -24,11 +24,11 @@ interface Probe {
 }
 
 /**
- * Sends queries to servers that are suspect or down, in parallel to the lookups. The result tells whether a suspect
- * server is down, and whether a server that was down has recovered. No client waits for it.
+ * Health-checks suspect and down upstream servers in the background, to confirm an outage or detect recovery.
+ * Clients never wait for a probe.
  *
- * At most one probe of a server runs at a time. Any answer proves that the server works, even a refusal. The server
- * counts as down only if it is unreachable, or does not answer two queries for the root's name servers.
+ * Each server has at most one probe in flight. Any response, even an error, proves that it is up. It is
+ * marked down only if it is unreachable or ignores two root NS queries.
  */
 export class Probes {
   readonly #tools: LookupTools;
@@ -39,23 +39,22 @@ export class Probes {
   }
 
   /**
-   * Starts probes of the servers in `upstreams` that are suspect, and of those that are down and due for a new attempt.
-   * The latter also get `current`, the question of the current lookup, because some servers do not answer questions
-   * about the root.
+   * Probes the `upstreams` that are suspect, or down and due for a retry. Down servers are also sent the
+   * `current` lookup's question, because some servers don't answer root queries.
    */
   begin(upstreams: readonly Upstream[], current?: UpstreamQuestion): void {
     const now = this.#tools.now();
     for (const upstream of upstreams) {
       if (this.#running.has(upstream)) continue;
       if (upstream.isSuspect) this.#probe(upstream, undefined);
-      // If all servers are down, the lookup itself asks them.
+      // If all servers are down, the lookup itself queries them.
       else if (upstream.isDueForRetry(now) && !upstreams.every(({ isDown }) => isDown)) {
         this.#probe(upstream, current);
       }
     }
   }
 
-  /** Ends the probe of a server, if one runs. */
+  /** Cancels a server's probe, if one is running. */
   end(upstream: Upstream): void {
     const probe = this.#running.get(upstream);
     this.#running.delete(upstream);
@@ -63,7 +62,7 @@ export class Probes {
     for (const exchange of probe?.exchanges ?? []) exchange.close();
   }
 
-  /** Ends all probes. */
+  /** Cancels all probes. */
   close(): void {
     for (const upstream of [...this.#running.keys()]) this.end(upstream);
   }
@@ -77,14 +76,14 @@ export class Probes {
         counters.upstreamTimeouts++;
         this.#failed(upstream, probe);
       });
-      this.#ask(upstream, probe, rootServers, true); // the first query may be lost, or its EDNS not understood
+      this.#ask(upstream, probe, rootServers, true); // the first query may be lost, or EDNS unsupported
     });
     if (current !== undefined) this.#ask(upstream, probe, current, false);
     this.#ask(upstream, probe, rootServers, false);
   }
 
   #ask(upstream: Upstream, probe: Probe, question: UpstreamQuestion, isRetry: boolean): void {
-    if (!this.#isRunning(upstream, probe)) return; // an earlier query has already ended the probe
+    if (!this.#isRunning(upstream, probe)) return; // an earlier query already finished the probe
     const exchange = new Exchange(upstream, question, isRetry, this.#tools, (outcome) => {
       if (this.#isRunning(upstream, probe)) this.#handleOutcome(upstream, probe, question, outcome);
     });

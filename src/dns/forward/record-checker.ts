@@ -1,12 +1,12 @@
 const largestName = 255;
 const largestLabel = 63;
 
-/** The layout of a record's data: a number of bytes, a number of names, and a number of bytes or "any" number. */
+/** An RDATA layout: leading bytes, the number of domain names, and trailing bytes (or "any"). */
 type Layout = readonly [before: number, names: number, after: number | "any"];
 
 /**
- * The layouts of record types by type number. The table contains the types whose names may be compressed (RFC 1035
- * §3.3, RFC 3597 §4), types with uncompressed names that pointers may lead to, and addresses.
+ * RDATA layouts by record type. Covers types whose names may be compressed (RFC 1035 §3.3, RFC 3597 §4),
+ * types with uncompressed names that can be pointer targets, and address records.
  */
 const layouts: ReadonlyMap<number, Layout> = new Map([
   [1, [4, 0, 0]], // A
@@ -39,17 +39,18 @@ const layouts: ReadonlyMap<number, Layout> = new Map([
 
 const typeNaptr = 35;
 
-// For each offset of a message: the length of the rest of a checked name if a label begins there, otherwise 0. All
-// checkers share this memory, because messages are checked synchronously, one at a time.
+// Indexed by message offset: the remaining name length if a validated label starts there, otherwise 0.
+// Sharing the buffer is safe because messages are validated synchronously, one at a time.
 const lengths = new Uint8Array(65_536);
 
 /**
- * Checks the names and the record data of a message. Call {@link endOfName} for each name outside of record data, and
- * {@link hasValidData} for each record, in the order of the message.
+ * Validates the names and RDATA in a DNS message. In message order, call {@link endOfName} for each name
+ * outside RDATA and {@link hasValidData} for each record.
  *
- * A name may end in a compression pointer (RFC 1035 §4.1.4), but the pointer must lead to a label of a name that was
- * checked before. This excludes loops, pointers to pointers, and pointers into TTLs, which change while an answer is
- * cached. It also bounds the time for a message full of pointers. Only one checker may be in use at a time.
+ * A name may end in a compression pointer (RFC 1035 §4.1.4), but it must point to a label of an already
+ * validated name. This rules out loops, pointers to pointers, and pointers into TTLs, which are rewritten for
+ * cached answers. It also bounds the cost of a message full of pointers. Only one checker may be in use at a
+ * time.
  */
 export class RecordChecker {
   readonly #message: Uint8Array;
@@ -59,10 +60,7 @@ export class RecordChecker {
     lengths.fill(0, 0, message.length);
   }
 
-  /**
-   * Returns the offset after the name at `start`. Returns undefined if the name is malformed or too long, or if its
-   * pointer is invalid.
-   */
+  /** Returns the offset after the name at `start`, or undefined if the name or its pointer is invalid. */
   endOfName(start: number): number | undefined {
     let at = start;
     for (;;) {
@@ -81,8 +79,8 @@ export class RecordChecker {
   }
 
   /**
-   * Whether the data from `start` to `end` has the layout of its type. Data of types without a known layout is not
-   * checked: clients treat it as plain bytes and follow no pointers in it.
+   * Whether the RDATA from `start` to `end` matches its type's layout. Unknown types are not checked, since
+   * clients treat them as opaque and follow no pointers in them.
    */
   hasValidData(type: number, start: number, end: number): boolean {
     if (type === typeNaptr) return this.endOfName(this.#endOfNaptrTexts(start)) === end;
@@ -97,10 +95,7 @@ export class RecordChecker {
     return after === "any" ? at <= end : at + after === end;
   }
 
-  /**
-   * Returns the offset after a NAPTR record's order, preference and three texts. Each text follows its one-byte length
-   * (RFC 3403 §4.1).
-   */
+  /** Skips a NAPTR record's order, preference and three length-prefixed strings (RFC 3403 §4.1). */
   #endOfNaptrTexts(start: number): number {
     let at = start + 4;
     for (let i = 0; i < 3; i++) at += 1 + (this.#message[at] ?? 0);
@@ -108,8 +103,8 @@ export class RecordChecker {
   }
 
   /**
-   * Records the labels from `start` to `last`, which `rest` more bytes of the name follow. Returns false if the name is
-   * too long.
+   * Marks the labels from `start` to `last` as valid pointer targets. `rest` is the length of the remainder
+   * of the name. Returns false if the name is too long.
    */
   #note(start: number, last: number, rest: number): boolean {
     if (last - start + rest > largestName) return false;

@@ -6,15 +6,15 @@ import { asksForBareName } from "../resolver.ts";
 import type { Forward, ForwardRequest, Reply } from "../responder.ts";
 import { answerLimit, encodeAnswer } from "../response.ts";
 
-/** Length of the type and the class, which follow the name of a question. */
+/** The size of QTYPE and QCLASS, which follow the name in a question. */
 const fixedBytes = 4;
 
 /**
- * Returns a function that forwards queries as `forward` does, and also looks for names without a dot in the domains of
- * `search`.
+ * Wraps `forward` so that single-label names are also tried in the `search` domains.
  *
- * C libraries do not agree on `ndots:0`, which is weft's default so that sandboxes find each other first. If such a name
- * is not found, glibc tries the search domains, and musl does not. With the search here, it does not matter.
+ * weft defaults to `ndots:0` so that container names resolve first, but C libraries disagree on what happens
+ * when such a name is not found: glibc tries the search domains and musl does not. Searching on the server
+ * side makes both behave the same.
  */
 export function withSearch(forward: Forward, search: readonly string[]): Forward {
   const domains = search.flatMap((domain) => encodeName(domain) ?? []);
@@ -24,9 +24,8 @@ export function withSearch(forward: Forward, search: readonly string[]): Forward
 }
 
 /**
- * Forwards a query for the name itself, and then for the name in each domain, until one has an answer. In a domain, an
- * existing name without an address is an answer too. Otherwise musl would take the missing IPv6 address for a missing
- * name.
+ * Queries the bare name, then the name in each search domain, until one has an answer. NODATA in a search
+ * domain counts as an answer; otherwise musl would treat a missing AAAA record as NXDOMAIN.
  */
 async function searched(
   forward: Forward,
@@ -42,7 +41,7 @@ async function searched(
     const bytes = Buffer.concat([label, domain, fixed]);
     const name = readName(bytes, 0);
     if (name === undefined) continue; // too long
-    if (belowWeftDomain(name.key) !== undefined) continue; // the host's server may know the names of other networks
+    if (belowWeftDomain(name.key) !== undefined) continue; // the host's DNS could reveal names on other networks
     const question = { name: name.key, type, bytes };
     const found = await forward({ query: { ...query, question }, transport: "tcp" }); // so that it is not truncated
     if (found === undefined) return undefined;
@@ -59,7 +58,7 @@ async function searched(
   return reply;
 }
 
-/** Returns the data of the answers of a type in a valid response. */
+/** Returns the RDATA of the answer records of one type in a valid response. */
 function recordsOf(message: Uint8Array, type: number): readonly Uint8Array[] {
   return answerRecords(message).flatMap((record) => (record.type === type ? [record.data] : []));
 }

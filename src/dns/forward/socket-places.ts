@@ -1,17 +1,16 @@
 import { FairShare } from "../fair-share.ts";
 
-/** One user's access to the places for sockets. */
+/** One user's handle for acquiring socket slots. */
 export interface ServerPlaces<Server> {
-  /** Takes a place for a socket to `server`. Returns false if none is available to this user. */
+  /** Acquires a slot for a socket to `server`. Returns false if this user is at its limit. */
   take(server: Server): boolean;
-  /** Releases a place. */
   release(server: Server): void;
 }
 
 /**
- * Shares a fixed number of places for sockets between servers, and the places of each server between its users. A
- * silent server thus cannot occupy all places, and neither can a user whose queries make a server silent. A single user
- * gets at most a third of all places for one server. A place always remains for a new server or user.
+ * Shares a fixed number of socket slots among servers, and each server's slots among its users. Neither an
+ * unresponsive server nor a user whose queries go unanswered can exhaust them. One user gets at most a third
+ * of all slots for a given server, leaving room for new servers and users.
  */
 export class SocketPlaces<Server, User> {
   readonly #servers: FairShare<Server>;
@@ -21,12 +20,12 @@ export class SocketPlaces<Server, User> {
     this.#servers = new FairShare(places);
   }
 
-  /** Number of taken places. */
+  /** The number of slots in use. */
   get taken(): number {
     return this.#servers.taken;
   }
 
-  /** Returns the access of `user` to the places. */
+  /** Returns a handle that acquires slots on behalf of `user`. */
   of(user: User): ServerPlaces<Server> {
     return { take: (server) => this.#take(server, user), release: (server) => this.#release(server, user) };
   }
@@ -34,7 +33,7 @@ export class SocketPlaces<Server, User> {
   #take(server: Server, user: User): boolean {
     const users = this.#users.get(server) ?? new Map<User, number>();
     const own = users.get(user) ?? 0;
-    // The server's remaining places are shared by the rule of FairShare: a user may have as many as are left.
+    // Apply the FairShare rule within the server's quota: a user may hold only as many slots as remain.
     if (own >= this.#servers.left - this.#servers.takenBy(server)) return false;
     this.#servers.take(server);
     users.set(user, own + 1);

@@ -2,39 +2,39 @@ import { flag, headerBytes, rcode as rcodes, readUint16, recordType } from "../p
 import { RecordChecker } from "./record-checker.ts";
 import { hasQuestion, type UpstreamQuestion } from "./upstream-question.ts";
 
-/** Length of a record's type, class, TTL and data length, which follow its name. */
+/** Size of the fixed fields after a record's name: TYPE, CLASS, TTL and RDLENGTH. */
 const fixedBytes = 10;
-/** Larger TTLs count as 0 (RFC 2181 §8). */
+/** TTLs above this value are treated as 0 (RFC 2181 §8). */
 const largestTtl = 0x7fffffff;
-/** TSIG, a transaction signature. It is only valid between weft and the server (RFC 8945). */
+/** TSIG (transaction signature), valid only on the hop between weft and the upstream (RFC 8945). */
 const typeTsig = 250;
 
-/** A validated answer of an upstream server, with the code NOERROR or NXDOMAIN. */
+/** A validated upstream response with rcode NOERROR or NXDOMAIN. */
 export interface UpstreamAnswer {
   readonly kind: "answer";
   /**
-   * The header, the question and the records, up to the first OPT or TSIG record. Those records are not forwarded, nor
-   * is anything after them: it can only be additional records, which are optional. All names in the message are valid.
+   * The response up to, but excluding, the first OPT or TSIG record. Those two are never forwarded, and
+   * anything after them is an optional additional record. All names in the message have been validated.
    */
   readonly message: Uint8Array;
   readonly rcode: number;
-  /** The AD flag: the server has validated the answer with DNSSEC (RFC 4035 §3.2.3). */
+  /** The AD flag: the upstream validated the answer with DNSSEC (RFC 4035 §3.2.3). */
   readonly authentic: boolean;
-  /** The TC flag. The answer has no records, because it did not fit into a datagram and was not available over TCP. */
+  /** The TC flag. Records are omitted: they didn't fit in a datagram and TCP was unavailable. */
   readonly truncated: boolean;
-  /** Whether the answer section has a record of the wanted type. Without one, it may still have CNAME records. */
+  /** Whether the answer section has a record of the queried type, as opposed to only CNAMEs. */
   readonly hasWantedType: boolean;
   /** Number of records in each section. */
   readonly counts: readonly [answers: number, authorities: number, additionals: number];
-  /** The offset of each record's TTL, in order. The data length (two bytes) and the data follow the TTL. */
+  /** Offset of each record's TTL field, in order. RDLENGTH (two bytes) and RDATA follow it. */
   readonly ttlOffsets: readonly number[];
-  /** How long the answer may be cached, in seconds: the smallest TTL, or 0 if it must not be cached. */
+  /** Cache lifetime in seconds: the minimum TTL, or 0 if the answer is not cacheable. */
   readonly lifeSeconds: number;
 }
 
 /**
- * The result of parsing a message that arrived for a query. "truncated" means that the full answer must be requested
- * over TCP. "stray" means that the message does not match the query and may be forged.
+ * A parsed upstream response. "truncated" means the query must be retried over TCP. "stray" means the
+ * response doesn't match the query and may be spoofed.
  */
 export type UpstreamReply =
   | UpstreamAnswer
@@ -47,8 +47,8 @@ const stray: UpstreamReply = { kind: "stray" };
 const broken: UpstreamReply = { kind: "broken" };
 
 /**
- * Parses a message that arrived for a query with `question` and `id`. The message must repeat both (RFC 5452 §9.1). Only
- * a refusal may omit the question, because old servers without EDNS do so. Never throws.
+ * Parses an upstream response, which must echo the query's `question` and `id` (RFC 5452 §9.1). Error
+ * responses may omit the question, as old servers without EDNS do. Never throws.
  */
 export function readUpstreamReply(
   message: Uint8Array,
@@ -82,13 +82,13 @@ function bareAnswer(message: Uint8Array, question: UpstreamQuestion, flags: numb
   };
 }
 
-/** State while reading the records of a message. */
+/** Parser state accumulated across a message's records. */
 interface Walk {
   readonly counts: [answers: number, authorities: number, additionals: number];
   readonly ttlOffsets: number[];
-  /** The offset after the last record that is forwarded. */
+  /** End offset of the last record to forward. */
   end: number;
-  /** Whether a record was found that is not forwarded. The records after it are not forwarded either. */
+  /** Set at the first OPT or TSIG record. It and all later records are dropped. */
   cut: boolean;
   optSeen: boolean;
   /** The upper bits of the response code, from the OPT record (RFC 6891 §6.1.3). */
@@ -112,7 +112,7 @@ function readRecords(message: Uint8Array, question: UpstreamQuestion, flags: num
     hasWantedType: false,
     hasSoa: false,
   };
-  if (checker.endOfName(headerBytes) === undefined) return broken; // also records the name in the question
+  if (checker.endOfName(headerBytes) === undefined) return broken; // also registers the question name
   let at: number | undefined = start;
   for (const section of [0, 1, 2] as const) {
     for (let left = readUint16(message, 6 + 2 * section); left > 0; left--) {
@@ -121,14 +121,11 @@ function readRecords(message: Uint8Array, question: UpstreamQuestion, flags: num
     }
   }
   const code = walk.extendedRcode | (flags & 0xf);
-  if (code > 0xf) return { kind: "refusal", rcode: rcodes.SERVFAIL }; // e.g. BADVERS, about weft's own EDNS
+  if (code > 0xf) return { kind: "refusal", rcode: rcodes.SERVFAIL }; // e.g. BADVERS for weft's own EDNS
   return toAnswer(message, flags, walk);
 }
 
-/**
- * Reads the record at `start` into `walk`. Returns the offset after the record, or undefined if the record is
- * malformed.
- */
+/** Parses the record at `start` into `walk`. Returns its end offset, or undefined if malformed. */
 function readRecord(
   message: Uint8Array,
   start: number,
@@ -172,13 +169,13 @@ function noteTtl(
   let ttl = readTtl(message, offset);
   if (section === 1 && type === recordType.SOA) {
     walk.hasSoa = true;
-    // A negative answer may be cached for the SOA's MINIMUM, its last number (RFC 2308 §5).
+    // The SOA's last field, MINIMUM, caps the negative caching TTL (RFC 2308 §5).
     ttl = Math.min(ttl, readTtl(message, end - 4));
   }
   walk.smallestTtl = Math.min(walk.smallestTtl, ttl);
 }
 
-/** Reads the TTL at `offset`, in seconds. TTLs out of range are read as 0. */
+/** Reads the TTL at `offset`, in seconds. Out-of-range values are treated as 0. */
 export function readTtl(message: Uint8Array, offset: number): number {
   const ttl = readUint16(message, offset) * 65_536 + readUint16(message, offset + 2);
   return ttl > largestTtl ? 0 : ttl;
@@ -186,11 +183,11 @@ export function readTtl(message: Uint8Array, offset: number): number {
 
 function toAnswer(message: Uint8Array, flags: number, walk: Walk): UpstreamAnswer {
   const rcode = flags & 0xf;
-  // A negative answer may only be cached if it has an SOA record, which limits the time (RFC 2308 §5).
+  // A negative answer is cacheable only if an SOA record supplies its TTL (RFC 2308 §5).
   const cacheable = walk.hasSoa || (rcode === rcodes.NOERROR && walk.hasWantedType);
   return {
     kind: "answer",
-    message: new Uint8Array(message.subarray(0, walk.end)), // not the 64 KiB buffer itself
+    message: new Uint8Array(message.subarray(0, walk.end)), // don't pin the 64 KiB buffer
     rcode,
     authentic: (flags & flag.AD) !== 0,
     truncated: false,
@@ -202,8 +199,8 @@ function toAnswer(message: Uint8Array, flags: number, walk: Walk): UpstreamAnswe
 }
 
 /**
- * Whether the answer has a record of the wanted type. Negative answers do not: the name, or the target of its alias,
- * does not exist or has no such record (RFC 2308 §2.1, §2.2).
+ * Whether the answer has a record of the queried type. False for NXDOMAIN and NODATA, including at the end of
+ * a CNAME chain (RFC 2308 §2.1, §2.2).
  */
 export function isPositive({ rcode, hasWantedType }: UpstreamAnswer): boolean {
   return rcode === rcodes.NOERROR && hasWantedType;

@@ -2,25 +2,26 @@ import { flag, headerBytes, ourUdpBytes, readUint16, recordType } from "../proto
 import type { Query } from "../query.ts";
 import { optBytes } from "../response.ts";
 
-/** A question to upstream servers. Queries with the same `key` share one lookup. */
+/** A DNS question to forward upstream. Queries with the same `key` share one lookup. */
 export interface UpstreamQuestion {
-  /** Equal for queries that can have the same answer. */
+  /** Deduplication key, identical for queries that can share an answer. */
   readonly key: string;
-  /** The name, type and class as in a message, with the name in lower case. */
+  /** The lowercased name, type and class, in wire format. */
   readonly bytes: Uint8Array;
   readonly type: number;
-  /** The client's RD and CD flags, at their positions in the header. */
+  /** The client's RD and CD flags, in their header bit positions. */
   readonly flags: number;
   /** The client's DO bit (RFC 3225). */
   readonly dnssecOk: boolean;
 }
 
-/** Length of the type and the class, which follow the name. */
+/** Size of the QTYPE and QCLASS fields that follow the name. */
 const fixedBytes = 4;
 
 /**
- * Returns the question to forward for a client's query: the question in lower case, and the RD, CD and DO flags. EDNS
- * options are not forwarded, because clients share the answers: one client's cookie or subnet must not affect them.
+ * Builds the upstream question for a client query, lowercasing the name and keeping the RD, CD and DO flags.
+ * EDNS options are stripped because answers are shared between clients, so they must not depend on one
+ * client's cookie or subnet.
  */
 export function upstreamQuestion({ question, flags, edns }: Query): UpstreamQuestion {
   const bytes = lowerCase(question.bytes);
@@ -32,7 +33,7 @@ export function upstreamQuestion({ question, flags, edns }: Query): UpstreamQues
   return { key: `${variant}${text}`, bytes, type: question.type, flags: forwarded, dnssecOk };
 }
 
-/** Returns a copy with the name in lower case. Label lengths are at most 63, so they are never mistaken for letters. */
+/** Returns a lowercased copy. Length bytes are at most 63, so they can't be mistaken for letters. */
 function lowerCase(question: Uint8Array): Uint8Array {
   const copy = new Uint8Array(question);
   for (let i = 0; i < copy.length - fixedBytes; i++) {
@@ -42,7 +43,7 @@ function lowerCase(question: Uint8Array): Uint8Array {
   return copy;
 }
 
-/** Whether `message` contains `question` at `offset`. The case of letters is ignored (RFC 4343). */
+/** Whether `message` contains `question` at `offset`, ignoring case (RFC 4343). */
 export function hasQuestion(message: Uint8Array, offset: number, question: Uint8Array): boolean {
   const nameBytes = question.length - fixedBytes;
   if (offset + question.length > message.length) return false;
@@ -57,9 +58,9 @@ export function hasQuestion(message: Uint8Array, offset: number, question: Uint8
 }
 
 /**
- * Encodes a query to an upstream server. With `edns`, the query offers weft's UDP payload size and contains the DO
- * flag; some old servers refuse such queries. The AD flag is always set: it asks the server to report in the answer
- * whether it validated the data (RFC 6840 §5.7).
+ * Encodes an upstream query. If `edns` is set, the query advertises weft's UDP payload size and carries the
+ * DO bit; some old servers reject this. AD is always set so that the server reports whether it validated the
+ * answer (RFC 6840 §5.7).
  */
 export function encodeUpstreamQuery(question: UpstreamQuestion, id: number, edns: boolean): Buffer {
   const message = Buffer.alloc(headerBytes + question.bytes.length + (edns ? optBytes : 0));

@@ -1,36 +1,36 @@
 import type { IpAddress } from "../../core/index.ts";
 import { resolverAddress } from "../../core/index.ts";
 
-/** A name server, and the network namespace from which it is asked. */
+/** An upstream name server and the network namespace to query it from. */
 export interface UpstreamServer {
   readonly address: IpAddress;
-  /** The interface for a link-local address, by its name in `netns`. */
+  /** For a link-local address, the interface name in `netns`. */
   readonly zone?: string;
-  /** Default 53. */
+  /** Defaults to 53. */
   readonly port?: number;
   /**
-   * Path of the network namespace. For the host's own name servers it is the host's namespace, in which loopback
-   * addresses such as 127.0.0.53 work. For servers that the user configured it is the sandbox's namespace.
+   * Network namespace path. The host's name servers are queried from the host namespace, so that loopback
+   * addresses such as 127.0.0.53 work. User-configured servers are queried from the sandbox.
    */
   readonly netns: string;
-  /** The address from which the server is asked. Default: the kernel chooses. */
+  /** Source address for queries. Chosen by the kernel by default. */
   readonly source?: IpAddress;
 }
 
-/** The upstream servers of a sandbox, and when to use them. */
+/** A sandbox's DNS forwarding configuration. */
 export interface Forwarding {
-  /** In the order in which they are asked. If the list is empty, nothing is forwarded. */
+  /** Upstream servers in query order. An empty list disables forwarding. */
   readonly servers: readonly UpstreamServer[];
-  /** The sandbox's search domains. Names without a dot are also looked up in them. */
+  /** The sandbox's search domains, which are also tried for single-label names. */
   readonly search?: readonly string[];
   /**
-   * Path of the sandbox's own network namespace. In it, {@link resolverAddress} is this resolver, which must not ask
-   * itself. A server with this address and namespace is therefore ignored.
+   * Path of the sandbox's network namespace. An upstream at {@link resolverAddress} in this namespace is this
+   * resolver itself, and is ignored to avoid a forwarding loop.
    */
   readonly ownNetns?: string;
 }
 
-/** The address from which weft's resolver asks Docker's own resolver in a container, which has the same address. */
+/** Source address for queries to Docker's embedded resolver, which shares our resolver's IP. */
 export const askingAddress = "127.0.0.12";
 
 const dnsPort = 53;
@@ -39,12 +39,12 @@ export function portOf({ port }: UpstreamServer): number {
   return port ?? dnsPort;
 }
 
-/** Returns a key that is equal for servers with the same address, zone, port and network namespace. */
+/** Returns a key that identifies a server by address, zone, port and network namespace. */
 export function serverKey(server: UpstreamServer): string {
   return `${server.address}%${server.zone ?? ""} ${portOf(server)} ${server.netns}`;
 }
 
-/** Returns the distinct servers, without this resolver itself. */
+/** Deduplicates the servers and drops any that would loop back to this resolver. */
 export function usableServers({ servers, ownNetns }: Forwarding): readonly UpstreamServer[] {
   const usable = servers.filter(
     ({ address, netns, source }) =>

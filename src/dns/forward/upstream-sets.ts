@@ -3,7 +3,7 @@ import { serverKey, type UpstreamServer } from "./upstream-server.ts";
 
 /** A list of upstream servers, shared by all sandboxes that use the same servers in the same order. */
 export interface UpstreamSet {
-  /** Never reused, not even after the set is released. */
+  /** Never reused, even after the set is released. */
   readonly id: number;
   readonly upstreams: readonly Upstream[];
 }
@@ -13,7 +13,7 @@ interface Shared<T> {
   users: number;
 }
 
-/** Holds the sets of servers in use. Sets share the state of the servers that they have in common. */
+/** Reference-counted upstream sets. A server's state is shared by every set that contains it. */
 export class UpstreamSets {
   readonly #sets = new Map<string, Shared<UpstreamSet>>();
   readonly #upstreams = new Map<string, Shared<Upstream>>();
@@ -25,7 +25,7 @@ export class UpstreamSets {
     this.#unused = unused;
   }
 
-  /** Returns the set of these servers and counts one more user. The user must call {@link UpstreamSets.release}. */
+  /** Takes a reference to the set for `servers`. Pair with {@link UpstreamSets.release}. */
   acquire(servers: readonly UpstreamServer[]): UpstreamSet {
     const key = servers.map(serverKey).join("\n");
     const known = this.#sets.get(key);
@@ -38,7 +38,7 @@ export class UpstreamSets {
     return value;
   }
 
-  /** Ends one use of a set. */
+  /** Drops one reference to a set. */
   release(set: UpstreamSet): void {
     const key = set.upstreams.map(({ server }) => serverKey(server)).join("\n");
     const shared = this.#sets.get(key);

@@ -1,15 +1,15 @@
 import type { IpAddress } from "../../core/index.ts";
 import { portOf, type UpstreamServer } from "./upstream-server.ts";
 
-/** The state of an upstream server. */
+/** Health and query counters for an upstream server. */
 export interface UpstreamStatus {
   readonly address: IpAddress;
   readonly port: number;
-  /** Path of the network namespace from which the server is asked. */
+  /** Path of the network namespace that queries are sent from. */
   readonly netns: string;
   /**
-   * "down" means that the server failed several times in a row and also did not answer a question that every resolver
-   * can answer. Until it answers again, it is asked after all other servers.
+   * A server is "down" after several consecutive failures followed by a failed health probe. It is queried
+   * last until it responds again.
    */
   readonly state: "up" | "down";
   /** Smoothed response time in ms. Absent before the first answer. */
@@ -18,34 +18,27 @@ export interface UpstreamStatus {
   readonly asked: number;
   /** Number of usable answers. */
   readonly answered: number;
-  /** How often the server was silent, too slow, or unreachable. */
+  /** Number of queries that timed out, were too slow, or couldn't reach the server. */
   readonly failed: number;
 }
 
-/** A server is suspect after this many failures in a row. */
+/** Number of consecutive failures that marks a server as suspect. */
 const failuresUntilSuspect = 3;
-/**
- * Time before a server that is down is tried again, in ms. It doubles with each failed attempt, up to `longestRetryMs`.
- */
+/** Initial retry delay for a down server. Doubles after each failure, up to `longestRetryMs`. */
 const firstRetryMs = 1000;
 const longestRetryMs = 60_000;
-/** How long a server is asked without EDNS after it failed to understand EDNS, in ms. */
+/** How long to keep EDNS disabled for a server that failed to handle it. */
 const withoutEdnsMs = 15 * 60_000;
-/**
- * The next server is also asked after this multiple of the current server's usual response time. The bounds are in ms.
- */
+/** The next server is queried in parallel after this multiple of the current server's smoothed RTT. */
 const fallbackFactor = 4;
 const shortestFallbackMs = 200;
 const longestFallbackMs = 1000;
 const unknownFallbackMs = 400;
 const downFallbackMs = 50;
-/** Weight of the newest response time in the smoothed time (RFC 6298 §2). */
+/** Weight of the latest sample in the smoothed RTT (RFC 6298 §2). */
 const rttWeight = 1 / 8;
 
-/**
- * The state of an upstream server, shared by all sandboxes that use it. All times are in ms and from the same monotonic
- * clock.
- */
+/** Health state of an upstream server, shared across sandboxes. Times are monotonic, in ms. */
 export class Upstream {
   readonly server: UpstreamServer;
   #rttMs: number | undefined;
@@ -62,12 +55,11 @@ export class Upstream {
     this.server = server;
   }
 
-  /** Records that a query was sent. */
   noteAsked(): void {
     this.#asked++;
   }
 
-  /** Records a usable answer. `rttMs` is the response time, if known. `edns` tells whether the query had EDNS. */
+  /** Records a usable answer, its round-trip time if known, and whether the query used EDNS. */
   noteAnswer(now: number, rttMs: number | undefined, edns: boolean): void {
     this.noteAlive(now);
     this.#answered++;
@@ -76,7 +68,7 @@ export class Upstream {
     this.#rttMs = this.#rttMs === undefined ? rttMs : this.#rttMs + (rttMs - this.#rttMs) * rttWeight;
   }
 
-  /** Records that the server refused a query. The server works, even if it could not answer. */
+  /** Marks the server as alive. Even an error response shows that it is up. */
   noteAlive(now: number): void {
     this.#lastAnswerAt = now;
     this.#failedInRow = 0;
@@ -90,8 +82,8 @@ export class Upstream {
   }
 
   /**
-   * Records that a query sent at `askedAt` got no answer. This does not count as a failure in a row if the server has
-   * answered another query since.
+   * Records a timeout for a query sent at `askedAt`. It doesn't count toward consecutive failures if the
+   * server has answered another query since then.
    */
   noteSilence(askedAt: number): void {
     this.#failed++;
@@ -99,10 +91,10 @@ export class Upstream {
   }
 
   /**
-   * Records that a probe started at `askedAt` failed. Returns whether the server went down because of it.
+   * Records the failure of a probe started at `askedAt`. Returns true if this marked the server down.
    *
-   * Only failed probes take a server down. Failed lookups are not enough, because any sandbox can ask for names that
-   * make a server silent.
+   * Only a failed probe can mark a server down. Failed lookups aren't enough, because any sandbox can query
+   * names that make a healthy server time out.
    */
   noteProbeFailed(askedAt: number, now: number): boolean {
     if (this.#lastAnswerAt > askedAt) return false;
@@ -112,36 +104,35 @@ export class Upstream {
     return before === undefined;
   }
 
-  /** Whether the server failed several times in a row, so that a probe must find out whether it is down. */
+  /** Whether the server has had enough consecutive failures to need a health probe. */
   get isSuspect(): boolean {
     return !this.isDown && this.#failedInRow >= failuresUntilSuspect;
   }
 
-  /** Whether the server is down, and therefore asked after all other servers. */
+  /** Whether the server is marked down. Down servers are queried last. */
   get isDown(): boolean {
     return this.#down !== undefined;
   }
 
-  /** Whether a server that is down is due for a new attempt. */
+  /** Whether the server is down and its retry backoff has elapsed. */
   isDueForRetry(now: number): boolean {
     return this.#down !== undefined && now >= this.#down.until;
   }
 
-  /** Records that the server answered a query without EDNS, after it refused or did not answer one with EDNS. */
+  /** Temporarily disables EDNS. Called when a plain query succeeds after an EDNS query failed. */
   noteWithoutEdns(now: number): void {
     this.#withoutEdnsUntil = now + withoutEdnsMs;
   }
 
   /**
-   * Whether the next query should have EDNS. Some firewalls drop packets with EDNS, which looks like silence. A
-   * repeated query (`isRetry`) therefore has no EDNS, unless this server has answered a query with EDNS before. If the
-   * server answers the query without EDNS, call {@link Upstream.noteWithoutEdns}.
+   * Whether the next query should use EDNS. Some firewalls silently drop EDNS packets, so a retry omits EDNS
+   * unless the server is known to support it. If that retry succeeds, call {@link Upstream.noteWithoutEdns}.
    */
   wantsEdns(now: number, isRetry: boolean): boolean {
     return now >= this.#withoutEdnsUntil && (this.#knowsEdns || !isRetry);
   }
 
-  /** How long to wait for this server before the next one is also asked, in ms. */
+  /** How long to wait for this server before also querying the next one. */
   get fallbackDelayMs(): number {
     if (this.isDown) return downFallbackMs;
     if (this.#rttMs === undefined) return unknownFallbackMs;
@@ -163,9 +154,7 @@ export class Upstream {
   }
 }
 
-/**
- * Returns the servers in the order in which they are asked: the configured order, but servers that are down come last.
- */
+/** Returns the servers in query order: as configured, but with down servers last. */
 export function askingOrder(upstreams: readonly Upstream[]): readonly Upstream[] {
   const down = upstreams.filter(({ isDown }) => isDown);
   if (down.length === 0) return upstreams;

@@ -45,7 +45,7 @@ import {
   planBridgeNetwork,
 } from "./plan.ts";
 
-/** The MTU that Linux gives a bridge and a veth pair by default, in bytes. */
+/** The Linux default MTU for bridges and veth pairs. */
 const defaultMtu = 1500;
 
 const bridgeUnderlay: DriverUnderlay = {
@@ -61,7 +61,7 @@ const bridgeUnderlay: DriverUnderlay = {
     const { parent } = bridgeAnswerOf(network);
     return parent === undefined ? undefined : { use: "bridge port", parent };
   },
-  /** An adopted bridge may have its addresses already, so they cannot be checked. */
+  /** Skips adopted bridges, which may already have their addresses and so can't be probed. */
   hostAddresses(network) {
     const { adopted, parent } = bridgeAnswerOf(network);
     if (adopted || parent === undefined) return undefined;
@@ -77,8 +77,8 @@ const bridgePorts: DriverPorts = {
 };
 
 /**
- * The bridge driver. A network is a Linux bridge, an endpoint is a veth pair, and one constant rule set does isolation
- * and NAT.
+ * The bridge driver. Each network is a Linux bridge, each endpoint is a veth pair, and a single static
+ * ruleset provides isolation and NAT.
  */
 export class BridgeDriver extends NativeDriver {
   readonly name = "bridge";
@@ -106,13 +106,13 @@ export class BridgeDriver extends NativeDriver {
 
   checkNetwork(network: Pick<DriverNetwork, "options" | "ipv4" | "ipv6" | "internal">): AddressingNeeds {
     const { inhibitIpv4, gatewayMode } = parseBridgeOptions(network);
-    // No gateway address is needed if the bridge has no address and the network has no way out.
+    // No gateway address is needed if the bridge has no address and the network is internal.
     const needsNoGateway = (family: Family) =>
       gatewayMode[family] === "isolated" || (family === 4 && inhibitIpv4 && network.internal);
     return { skipGateway: ([4, 6] as const).filter(needsNoGateway) };
   }
 
-  /** Throws BRIDGE_NAME_IN_USE, POOL_OVERLAP, INVALID_OPTION, and the errors of {@link findBridgeParent}. */
+  /** Throws BRIDGE_NAME_IN_USE, POOL_OVERLAP, INVALID_OPTION, or any {@link findBridgeParent} error. */
   override async createNetwork(
     network: Omit<DriverNetwork, "answer">,
     others: readonly DriverNetwork[],
@@ -140,7 +140,7 @@ export class BridgeDriver extends NativeDriver {
       guardedBridges: this.#guardedBridges(others),
     };
     if (answer.underlayPorts?.length === 0) this.refuseHostSubnets(network, bridge);
-    // Reads only the links that the answer names: a host may have thousands of links.
+    // Look up only the links this network refers to, since a host can have thousands.
     return withSmallLinks(answer, options, (link) => lacksIpv6(this.#facts.parents.link(link)?.mtu));
   }
 
@@ -149,8 +149,8 @@ export class BridgeDriver extends NativeDriver {
     const { parent } = bridgeAnswerOf(network);
     if (parent !== undefined) refuseSmallMtu(network, parent);
     const own = addresses.map((address) => addressPart(address));
-    // As in Docker, an auxiliary address of this name replaces the gateway that sandboxes use. If a sandbox has it, that
-    // sandbox itself uses the gateway.
+    // As in Docker, the DefaultGatewayIPv4/IPv6 auxiliary address overrides the sandboxes' gateway. A sandbox
+    // that owns that address falls back to the network's gateway.
     const gateways = (network.internal ? [] : network.pools).flatMap(({ family, gateway, auxAddresses }) => {
       const all = gateway === undefined ? [] : [auxAddresses[defaultGatewayName[family]], gateway];
       const others = all.flatMap((one) => (one === undefined ? [] : [addressPart(one)]));
@@ -160,7 +160,7 @@ export class BridgeDriver extends NativeDriver {
     return { interfacePrefix, gateways, staticRoutes: [], disableGatewayService: network.internal };
   }
 
-  /** Users add and remove ports of a bridge without weft, and the MTU of a parent or of other links may change. */
+  /** Picks up changes made outside weft: added or removed bridge ports, and link MTUs. */
   refreshAnswer(network: DriverNetwork): BridgeAnswer | undefined {
     const answer = bridgeAnswerOf(network);
     const parent = answer.parent && refreshParent(answer.parent, { use: "bridge port" }, this.#facts.parents);
@@ -197,9 +197,10 @@ export class BridgeDriver extends NativeDriver {
   }
 
   /**
-   * Throws POOL_OVERLAP if the network would hide the subnet of another link, or a part of a subnet in which the host has
-   * an address. The host would look for the machines there, such as its own router, on the bridge. A part of what a VPN
-   * leads to may be hidden: a VPN often claims all private addresses. Users can allow all of this.
+   * Throws POOL_OVERLAP if the network would cover another link's subnet, or overlap a subnet that the host
+   * has an address in. Traffic for those machines, such as the host's router, would be routed to the bridge.
+   * Shadowing part of a VPN route is allowed, because VPNs often claim all private ranges.
+   * `weft.allow_overlap` disables the check.
    */
   refuseHostSubnets(
     network: Omit<DriverNetwork, "answer">,
@@ -227,8 +228,8 @@ export class BridgeDriver extends NativeDriver {
   }
 
   /**
-   * The first network with a way out records the bridges in use before the host begins to forward. Later networks copy
-   * them.
+   * The first non-internal network records which bridges were in use before forwarding was enabled. Later
+   * networks copy its list.
    */
   #guardedBridges(others: readonly DriverNetwork[]): readonly string[] {
     const known = others.find(({ internal, answer }) => !internal && answer.guardedBridges !== undefined);
@@ -236,8 +237,8 @@ export class BridgeDriver extends NativeDriver {
   }
 
   /**
-   * Returns true if the network will use an existing bridge, which the user has to name. Throws INVALID_OPTION if the
-   * name belongs to another link.
+   * Whether the network adopts an existing bridge, which the user must name explicitly. Throws INVALID_OPTION
+   * if the name is otherwise taken.
    */
   #mayAdopt(bridge: string, named: boolean): boolean {
     const kind = this.#facts.linkKind(bridge);
@@ -250,14 +251,14 @@ export class BridgeDriver extends NativeDriver {
   }
 }
 
-/** A parent counts as a port even while it does not exist. */
+/** Adds the parent to the port list, even if the link doesn't currently exist. */
 function withParent(ports: readonly string[], parent: ParentAnswer | undefined): readonly string[] {
   return parent === undefined ? ports : [...new Set([...ports, parent.link])].sort();
 }
 
-/** The parts of a network that must not conflict with another network. */
+/** The bridge name and address ranges that a network can't share with another. */
 interface Footprint {
-  /** Not checked, because the network may belong to a driver of the embedding program, whose answer has another format. */
+  /** Unvalidated, because the network may belong to a custom driver with a different state format. */
   readonly bridge: unknown;
   readonly ranges: readonly PrefixRange[];
 }
@@ -273,9 +274,8 @@ function footprintOf(network: DriverNetwork): Footprint {
 }
 
 /**
- * Throws BRIDGE_NAME_IN_USE or POOL_OVERLAP if the network would share its bridge or addresses with another. An IPAM
- * driver keeps its own pools apart, except for ranges of one subnet, but does not know the pools of another IPAM
- * driver.
+ * Throws BRIDGE_NAME_IN_USE or POOL_OVERLAP if the network conflicts with another. IPAM alone doesn't catch
+ * this: an IPAM driver allows several ranges of one subnet, and can't see other IPAM drivers' pools.
  */
 function refuseConflict(
   network: Pick<DriverNetwork, "name" | "pools">,
@@ -301,7 +301,10 @@ function refuseConflict(
   }
 }
 
-/** Throws INVALID_IPAM_CONFIG if the bridge would get no address in the subnet. The host could not reach its sandboxes. */
+/**
+ * Throws INVALID_IPAM_CONFIG for a link-local gateway outside the subnet, which would leave the host unable
+ * to reach its sandboxes.
+ */
 function refuseLinkLocalGateway(network: Pick<DriverNetwork, "pools">, options: BridgeOptions): void {
   const address = bridgeAddresses(network, options)
     .map((one) => addressPart(one))
@@ -314,8 +317,8 @@ function refuseLinkLocalGateway(network: Pick<DriverNetwork, "pools">, options: 
 }
 
 /**
- * Returns the answer with the links that `isSmall` finds too small for IPv6 now. Only links whose MTU weft does not
- * choose are checked. Linux has no IPv6 settings for a small link, so plans leave them out until the MTU has grown.
+ * Updates the list of links whose MTU is too small for IPv6, checking only links whose MTU weft doesn't set.
+ * Linux has no IPv6 sysctls for these links, so plans skip them until the MTU is raised.
  */
 function withSmallLinks(
   { smallLinks: _former, ...answer }: BridgeAnswer,

@@ -15,8 +15,8 @@ import { type AskedNetwork, lanAdvice } from "./lan-advice.ts";
 import { type BridgeOptions, bridgeOption } from "./options.ts";
 
 /**
- * Returns the ports of the host's bridge that weft did not create. Returns none if the kernel lacks nftables for
- * bridges: it cannot tell then which port a frame came from, and all frames are treated as if sandboxes had sent them.
+ * Returns the bridge's ports that weft didn't create. Returns none if the kernel has no nftables bridge
+ * support: rules then can't match on the ingress port, so all frames are treated as coming from sandboxes.
  */
 export function foreignPorts(
   bridge: string,
@@ -26,12 +26,12 @@ export function foreignPorts(
   return ports.length === 0 || parents.missingModule("nftables bridge") === undefined ? ports : [];
 }
 
-/** The options of a network that its parent has to fit. */
+/** The network settings that a parent interface must be compatible with. */
 type ParentOptions = Pick<BridgeOptions, "parent" | "mtu"> & Pick<DriverNetwork, "ipv6"> & AskedNetwork;
 
 /**
- * Returns the link that will become a port of a network's bridge, or undefined if the network has no parent. Throws
- * PARENT_HAS_ADDRESSES, and the errors of {@link findParent}.
+ * Returns the link to attach to the network's bridge, or undefined if the network has no parent. Throws
+ * PARENT_HAS_ADDRESSES or any {@link findParent} error.
  */
 export function findBridgeParent(
   { parent, mtu, ipv6, name, pools }: ParentOptions,
@@ -53,8 +53,8 @@ export function findBridgeParent(
 }
 
 /**
- * Returns the objects for the ports that connect a bridge to the underlay. The ports that weft did not create are among
- * them, because the host's watch reports changes only of links that are wanted.
+ * Plans the ports that connect a bridge to the underlay. Includes ports that weft didn't create, because the
+ * host watcher only reports changes to links in the desired state.
  */
 export function planUnderlayPorts({ bridge, parent, underlayPorts = [] }: BridgeAnswer): readonly Wanted[] {
   const others = underlayPorts.filter((link) => link !== parent?.link);
@@ -65,8 +65,8 @@ export function planUnderlayPorts({ bridge, parent, underlayPorts = [] }: Bridge
 }
 
 /**
- * Returns the objects for a parent: the link, its membership in the bridge, and its state "up". If weft did not create
- * the link, weft restores its former bridge and state when no network needs it any more.
+ * Plans the parent link, attached to the bridge and up. If weft didn't create the link, its previous master
+ * and state are restored once no network uses it.
  */
 function planParentPort(parent: ParentAnswer, bridge: string): readonly Wanted[] {
   const { link } = parent;
@@ -75,7 +75,7 @@ function planParentPort(parent: ParentAnswer, bridge: string): readonly Wanted[]
     netns: hostNetns,
     link,
     master: bridge,
-    // The port is not isolated: sandboxes that may not talk to each other may still talk to the underlay.
+    // Not isolated, so that sandboxes can reach the underlay even when ICC is disabled.
     hairpin: false,
     isolated: false,
   };
@@ -83,7 +83,7 @@ function planParentPort(parent: ParentAnswer, bridge: string): readonly Wanted[]
   return [...planParent(parent), { object: port }, ...(parent.origin === "adopted" ? [{ object: up }] : [])];
 }
 
-/** Throws INVALID_OPTION if the parent is a bridge, and PARENT_IN_USE if it is a port of another bridge already. */
+/** Throws INVALID_OPTION if the parent is a bridge, or PARENT_IN_USE if it is already a bridge port. */
 function refuseBridges(parent: string, bridge: string, { parents }: Pick<BridgeFacts, "parents">): void {
   const link = parents.link(parent);
   if (link?.kind === "bridge" && !link.ours) {

@@ -7,54 +7,45 @@ import type { DriverNetwork } from "../contract.ts";
 import { ForwardingAnswer } from "../firewall/forwarding.ts";
 import { ParentAnswer, type ParentFacts } from "../parent/index.ts";
 
-/** The facts about the host that the bridge driver needs before it plans a network. */
+/** Host facts that the bridge driver needs to plan a network. */
 export interface BridgeFacts {
-  /**
-   * Returns the kind of the host's link `name`: IFLA_INFO_KIND, or "device" for hardware. Undefined if there is no such
-   * link.
-   */
+  /** Returns a link's IFLA_INFO_KIND, "device" for hardware, or undefined if it doesn't exist. */
   linkKind(name: string): string | undefined;
-  /** Returns true if the host as a whole forwarded packets of the family before weft first changed that. */
+  /** Whether global forwarding was enabled for `family` before weft first changed it. */
   forwardedBefore(family: Family): boolean;
   /**
-   * Returns the links whose `forwarding` was on although the host's was off, and `default` if it was on for new links.
-   * Linux overwrites all of them when the host's setting changes. Links of weft are not included.
+   * Returns the links that had `forwarding` enabled while global forwarding was off, including the `default`
+   * entry for new links. Linux overwrites these when the global setting changes. Excludes weft's links.
    */
   forwardingLinks(family: Family): readonly string[];
-  /**
-   * Returns the links whose `force_forwarding` is on (Linux 6.17): the host forwards IPv6 packets from them even if its
-   * own `forwarding` is off.
-   */
+  /** Returns links with `force_forwarding` (Linux 6.17), which forward IPv6 even if it's globally off. */
   forcedLinks(): readonly string[];
-  /** Returns the host's bridges that have ports which weft did not create. */
+  /** Returns the host's bridges that have ports weft didn't create. */
   bridgesInUse(): readonly string[];
-  /** Returns the bridges, other than weft's, that have a physical port or the default route. */
+  /** Returns non-weft bridges that have a physical port or carry the default route. */
   uplinkBridges(): readonly string[];
-  /**
-   * Returns the ports of the host's bridge `bridge` that weft did not create, sorted. Returns none if there is no such
-   * bridge.
-   */
+  /** Returns the sorted ports of `bridge` that weft didn't create. Empty if the bridge doesn't exist. */
   underlayPorts(bridge: string): readonly string[];
-  /** Returns the subnets that are directly on a link of the host, except weft's own links. */
+  /** Returns the host's directly connected subnets, excluding those on weft's links. */
   hostSubnets(): readonly HostSubnet[];
-  /** Returns the routers of the host's default routes on a link. */
+  /** Returns the host's default gateways on a link. */
   routersOn(link: string): readonly IpAddress[];
-  /** Returns the links that have no IPv6, and no IPv6 settings, because their MTU is too small. */
+  /** Returns the links whose MTU is too small for IPv6. They have no IPv6 sysctls. */
   smallLinks(): readonly string[];
   /**
-   * Returns the links that have an IPv6 default route from a router advertisement. Linux removes it when the host
-   * begins to forward.
+   * Returns the links with an IPv6 default route from a router advertisement. Linux removes these routes when
+   * forwarding is enabled.
    */
   linksWithAdvertisedRoute(): readonly string[];
-  /** Returns false if the kernel runs without IPv6. */
+  /** Whether the kernel has IPv6 enabled. */
   ipv6Available(): boolean;
-  /** The facts about links that may become ports of a network's bridge. */
+  /** Host facts about candidate parent interfaces. */
   readonly parents: ParentFacts;
 }
 
 /**
- * Reads how the host forwards packets without weft, as far as it matters to a network. The links are left out if the
- * host already forwards as a whole, or forwards nothing.
+ * Reads the host's original forwarding settings that are relevant to a network. Per-link settings are omitted
+ * if forwarding was globally on or entirely off.
  */
 export function readForwarding(
   { internal, ipv4, ipv6 }: Pick<DriverNetwork, "internal" | "ipv4" | "ipv6">,
@@ -76,21 +67,21 @@ export function readForwarding(
   };
 }
 
-/** The facts that a bridge network's plans rely on. They are kept in the network's record. */
+/** The host facts that a bridge network's plans depend on, stored in the network record. */
 export const BridgeAnswer = recordOf({
   ...ForwardingAnswer.unwrap().shape,
   bridge: z.string(),
-  /** The bridge's own MAC address. Default: one that is made from the network's id. */
+  /** The bridge's MAC address. Derived from the network ID by default. */
   mac: MacText.optional(),
-  /** True if the bridge existed before the network. weft then uses it and never deletes it. */
+  /** True if the bridge existed before the network, in which case weft never deletes it. */
   adopted: z.boolean(),
   ipv6Available: z.boolean(),
-  /** The ports that connect the bridge to the underlay, sorted, whoever added them. */
+  /** Sorted ports that connect the bridge to the underlay, including those added outside weft. */
   underlayPorts: arrayOf(z.string()).optional(),
-  /** The port among them that weft adds and removes. */
+  /** The underlay port that weft manages. */
   parent: ParentAnswer.optional(),
 });
 export type BridgeAnswer = z.infer<typeof BridgeAnswer>;
 
-/** Returns the answer that the driver gave when it created the network. */
+/** Returns a bridge network's stored driver state. */
 export const bridgeAnswerOf = answerReader(BridgeAnswer);

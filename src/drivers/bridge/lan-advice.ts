@@ -1,4 +1,4 @@
-// A user who gives a bridge network the subnet of the host's own link mostly wants containers on that LAN.
+// Error hints for users who pick their LAN's subnet, and so probably want containers on that LAN.
 
 import {
   addressPart,
@@ -14,7 +14,6 @@ import type { DriverNetwork } from "../contract.ts";
 import type { BridgeFacts } from "./facts.ts";
 import { bridgeOption } from "./options.ts";
 
-/** The network that the user has asked for. */
 export interface AskedNetwork {
   readonly name: string;
   readonly pools: readonly Pick<DriverNetwork["pools"][number], "pool">[];
@@ -22,12 +21,12 @@ export interface AskedNetwork {
 
 type Facts = Pick<BridgeFacts, "parents" | "routersOn" | "underlayPorts">;
 
-/** The bridge that the advice creates. */
+/** Name of the bridge that the suggested commands create. */
 const newBridge = "br-lan";
 
 /**
- * Returns sentences with the commands that put a network on the LAN of a link on which the host has addresses. Undefined if the
- * link leads to no LAN, such as a VPN or another engine's bridge.
+ * Returns a hint with commands for attaching a network to a host link's LAN. Returns undefined if the link
+ * isn't on a LAN, such as a VPN or another container engine's bridge.
  */
 export function lanAdvice(
   { name: network, pools }: AskedNetwork,
@@ -61,7 +60,7 @@ export function lanAdvice(
     `ip link add ${newBridge} address ${link.mac} up type bridge`,
     `ip link set ${name} master ${newBridge}`,
     ...addresses.map((one) => `ip address add ${one} dev ${newBridge}`),
-    // Linux may delete all addresses of a subnet with the first one. A command for the second one would then fail.
+    // Flush, because deleting a primary address can also delete its secondaries and make later deletes fail.
     `ip address flush dev ${name}`,
     ...routers.map((router) => `ip route replace default via ${router} dev ${newBridge}`),
   ];
@@ -74,7 +73,7 @@ export function lanAdvice(
   ].join(". ");
 }
 
-/** Returns one address of each family: that in a subnet of the user's network, or else the first one whose subnet has room for containers. */
+/** Picks one address per family whose subnet can fit containers, preferring a requested subnet. */
 function chooseAddresses(
   addresses: readonly InterfaceAddress[],
   pools: AskedNetwork["pools"],
@@ -95,7 +94,7 @@ function routerOf(address: InterfaceAddress, routers: readonly IpAddress[]): IpA
     );
 }
 
-/** The host's address in one subnet of a LAN, and the router there. */
+/** The host's address and router on one LAN subnet. */
 interface Lan {
   readonly address: InterfaceAddress;
   readonly router: IpAddress | undefined;

@@ -12,7 +12,7 @@ import {
 } from "../options.ts";
 
 /**
- * The names of the options of a bridge network. All but `parent` and `allowOverlap` are Docker's:
+ * Bridge network option names. All except `parent` and `allowOverlap` come from Docker:
  * https://docs.docker.com/engine/network/drivers/bridge/#options
  */
 export const bridgeOption = {
@@ -33,23 +33,23 @@ export const bridgeOption = {
   allowOverlap: "weft.allow_overlap",
 } as const;
 
-/** The options of a bridge network, read and checked. */
+/** Parsed and validated bridge network options. */
 export interface BridgeOptions extends HostRuleOptions {
   /** The name of the bridge, if the user chose one. */
   readonly bridgeName: string | undefined;
-  /** The link of the host that becomes a port of the bridge. Docker has no such option. */
+  /** Host interface to attach to the bridge. Not available in Docker. */
   readonly parent: string | undefined;
-  /** True if the network may have addresses that are on another link of the host. */
+  /** Allows the network to overlap subnets on the host's other links. */
   readonly allowOverlap: boolean;
   /** True if the bridge gets no IPv4 address. */
   readonly inhibitIpv4: boolean;
-  /** Bytes. */
+  /** In bytes. */
   readonly mtu: number | undefined;
   /** The prefix of interface names in sandboxes. */
   readonly interfacePrefix: string;
 }
 
-/** Reads the options of a bridge network. Throws UNKNOWN_OPTION and INVALID_OPTION. */
+/** Parses bridge network options. Throws UNKNOWN_OPTION or INVALID_OPTION. */
 export function parseBridgeOptions({
   options,
   ipv4,
@@ -57,7 +57,7 @@ export function parseBridgeOptions({
   internal,
 }: Pick<DriverNetwork, "options" | "ipv4" | "ipv6" | "internal">): BridgeOptions {
   refuseUnknownOptions("bridge", options, Object.values(bridgeOption));
-  booleanOption(options, bridgeOption.defaultBridge, false); // only a label: src/cnm decides which network may have it
+  booleanOption(options, bridgeOption.defaultBridge, false); // just a marker; src/cnm controls which network gets it
   if (!ipv4 && !ipv6) throw new WeftError("INVALID_OPTION", "IPv4 or IPv6 must be enabled");
   return {
     bridgeName: bridgeName(options),
@@ -81,7 +81,7 @@ export function parseBridgeOptions({
   };
 }
 
-/** Returns the name of the bridge if the user does not choose one. It is the name that Docker uses. */
+/** Returns the default bridge name, in the same format as Docker. */
 export function defaultBridgeName(id: Id): string {
   return `br-${shortId(id)}`;
 }
@@ -112,7 +112,7 @@ function trustedInterfaces(options: DriverOptions): readonly string[] {
   return [...new Set(names)];
 }
 
-/** Reads a gateway mode. Default: `nat`. Throws INVALID_OPTION. */
+/** Parses a gateway mode, defaulting to `nat`. Throws INVALID_OPTION. */
 function gatewayModeOption(options: DriverOptions, name: string, internal: boolean): GatewayMode {
   const text = options[name] ?? "";
   const mode = text === "" ? "nat" : gatewayModes.find((one) => one === text);

@@ -17,15 +17,12 @@ import { planUnderlayPorts } from "./bridge-parent.ts";
 import type { BridgeAnswer } from "./facts.ts";
 import type { BridgeOptions } from "./options.ts";
 
-/**
- * Returns the name of the host's end of an endpoint's veth pair: `veth` and 11 digits of the endpoint's id, 15 bytes in
- * all.
- */
+/** Returns the host-side veth name: `veth` plus 11 digits of the endpoint ID, 15 bytes in total. */
 export function hostLinkName(endpoint: Id): string {
   return `veth${endpoint.slice(0, 11)}`;
 }
 
-/** Returns the objects that the host must have for a bridge network. */
+/** Plans the kernel objects for a bridge network. */
 export function planBridgeNetwork(
   network: DriverNetwork,
   options: BridgeOptions,
@@ -45,10 +42,7 @@ export function planBridgeNetwork(
   return [...objects.map((object) => ({ object })), ...planUnderlayPorts(answer)];
 }
 
-/**
- * Returns the MTU of the network's links in bytes: the user's choice, but not more than the parent's. Undefined if
- * there is neither. Linux then uses its default.
- */
+/** Returns the configured MTU, capped at the parent's. Undefined means the kernel default. */
 export function mtuOf(
   { mtu }: Pick<BridgeOptions, "mtu">,
   { parent }: Pick<BridgeAnswer, "parent">,
@@ -56,10 +50,7 @@ export function mtuOf(
   return parent === undefined ? mtu : Math.min(mtu ?? parent.mtu, parent.mtu);
 }
 
-/**
- * Returns the MTU that weft gives the bridge itself. Undefined for an adopted bridge, and for a bridge that takes the
- * MTU of its ports.
- */
+/** Returns the MTU to set on the bridge, or undefined if it is adopted or inherits its ports' MTU. */
 export function givenMtu(
   options: Pick<BridgeOptions, "mtu">,
   answer: Pick<BridgeAnswer, "adopted" | "parent">,
@@ -67,7 +58,7 @@ export function givenMtu(
   return answer.adopted ? undefined : mtuOf(options, answer);
 }
 
-/** Returns true if the bridge has a port to the underlay, so that sandboxes share the bridge with other machines. */
+/** Whether the bridge has an underlay port, and so shares a segment with other machines. */
 function hasUplink({ internal }: DriverNetwork, { underlayPorts = [] }: BridgeAnswer): boolean {
   return !internal && underlayPorts.length > 0;
 }
@@ -99,7 +90,7 @@ function bridgeSysctls(network: DriverNetwork, options: BridgeOptions, answer: B
   return [...forwardingSysctl(network, answer), ...ipv6SysctlsOfBridge(network, options, answer)];
 }
 
-/** Linux forwards an IPv4 packet only if forwarding is on for the link on which the packet arrived. */
+/** Linux forwards an IPv4 packet only if forwarding is enabled on the ingress interface. */
 function forwardingSysctl({ internal, ipv4 }: DriverNetwork, { bridge }: BridgeAnswer): KernelObject[] {
   if (internal || !ipv4) return [];
   const key = `net/ipv4/conf/${bridge}/forwarding`;
@@ -115,13 +106,14 @@ function ipv6SysctlsOfBridge(
   if (!ipv6Available) return [];
   const ipv6 = bridgeHasIpv6(network, options);
   if (!ipv6 && isSmall(options, answer)) return [];
-  // The host may use an adopted bridge for its own traffic. It would lose its addresses there, or its way out.
+  // An adopted bridge may carry the host's own traffic. The usual IPv6 sysctls would remove the host's
+  // addresses or default route.
   const isHosts = adopted && (hasUplink(network, answer) || advertisedLinks.includes(bridge));
   if (!isHosts) return ipv6Sysctls(hostNetns, bridge, ipv6, undefined);
   return ipv6 ? [enabledSysctl(hostNetns, bridge)] : [];
 }
 
-/** Returns true if the host itself will have IPv6 on the network's bridge. */
+/** Whether the host has IPv6 enabled on the network's bridge. */
 export function bridgeHasIpv6(
   { ipv6 }: Pick<DriverNetwork, "ipv6">,
   { gatewayMode }: Pick<BridgeOptions, "gatewayMode">,
@@ -129,27 +121,21 @@ export function bridgeHasIpv6(
   return ipv6 && gatewayMode[6] !== "isolated";
 }
 
-/**
- * Returns true if the MTU of the bridge is too small for IPv6. This is the MTU that weft gives the bridge, or otherwise
- * the one that was found.
- */
+/** Whether the bridge's MTU (as configured, or else as observed) is too small for IPv6. */
 function isSmall(options: BridgeOptions, answer: BridgeAnswer): boolean {
   const given = givenMtu(options, answer);
   return given === undefined ? isSmallLink(answer, answer.bridge) : lacksIpv6(given);
 }
 
 /**
- * Returns the bridge's own MAC address, which is locally administered. Otherwise the bridge would take the lowest MAC
- * address of its ports. That one changes as sandboxes come and go, and neighbours would still send to the old address.
+ * Returns a stable, locally administered MAC for the bridge. By default a bridge takes its lowest port MAC,
+ * which changes as sandboxes come and go and leaves neighbor caches stale.
  */
 function bridgeMac(id: Id): MacAddress {
   return macFromBytes(Buffer.from(`02${id.slice(0, 10)}`, "hex"));
 }
 
-/**
- * Returns the addresses of the bridge itself. The host uses them to talk to its sandboxes, and sandboxes use them to
- * reach the host.
- */
+/** Returns the bridge's addresses, used for traffic between the host and its sandboxes. */
 export function bridgeAddresses(
   { pools }: Pick<DriverNetwork, "pools">,
   options: BridgeOptions,
@@ -160,7 +146,7 @@ export function bridgeAddresses(
   });
 }
 
-/** Returns the objects for an endpoint of a bridge network that is in a sandbox. */
+/** Plans the kernel objects for a bridge endpoint that has joined a sandbox. */
 export function planBridgeEndpoint(
   network: DriverNetwork,
   endpoint: DriverEndpoint,
@@ -201,23 +187,23 @@ export function planBridgeEndpoint(
         netns: hostNetns,
         link: name,
         master: answer.bridge,
-        // With br_netfilter, a packet that a sandbox sends to its own published port leaves by the bridge port on which
-        // it arrived.
+        // With br_netfilter, traffic from a sandbox to its own published port exits the bridge port it came
+        // in on.
         hairpin: publishes,
         isolated: !options.icc,
       },
     },
     ...endpoint.addresses.map((address) => ({ object: addressOn(netns, ifname, address) })),
     { object: { kind: "up", netns: hostNetns, link: name } },
-    // This link comes up last, so the endpoint's addresses answer only now.
+    // This link comes up last, so announce the endpoint's addresses only now that they are reachable.
     { object: { kind: "up", netns, link: ifname }, effects: announce },
   ];
 }
 
 /**
- * Returns the effects that delete the conntrack entries of an address. Otherwise packets of old connections would reach
- * the next sandbox with this address. The second effect deletes the connections that the sandbox itself opened: the
- * other side could keep these alive for as long as it sends answers.
+ * Returns effects that flush an address's conntrack entries, so that old connections don't reach the next
+ * sandbox to get the address. The second effect covers outbound connections, which the remote end could keep
+ * alive indefinitely.
  */
 function forgetFlowsOf(address: InterfaceAddress): Effect[] {
   const own = addressPart(address);

@@ -28,21 +28,22 @@ const {
 } = nftables;
 
 const bridgeSets = {
-  /** The ports of the closed networks' bridges: the links to sandboxes, and the tunnels. */
+  /** Bridge ports (sandbox veths and tunnels) of closed networks, which isolate their sandboxes. */
   closed: { key: ["ifname"] },
-  /** Each link to a sandbox, with the sandbox's addresses. */
+  /** Allowed source addresses for each sandbox's bridge port. */
   sources4: { key: ["ifname", "ipv4_addr"] },
   sources6: { key: ["ifname", "ipv6_addr"] },
 } as const;
-/** Each closed network's bridge, twice: as a packet's way in and as its way out. */
+/** Each closed network's bridge, as an (input, output) interface pair. */
 const routerSets = { closed: { key: ["ifname", "ifname"] } } as const;
 
 const fromClosedPort = match(meta("iifname"), "in", set("closed"));
 const fromSandbox = [fromClosedPort, match(meta("iifkind"), "!=", "vxlan")] as const;
 
 /**
- * Lets a sandbox send frames only to hosts. The sender's host judges them, because the receiver's host would have to trust the
- * source address. Isolated ports cannot do this: the tunnel carries the answers of the routing mesh, and is only one port.
+ * Lets a sandbox send frames only to hosts. Enforced on the sending host, because the receiver would have to
+ * trust the source address. Bridge port isolation doesn't work here, since the tunnel is a single port that
+ * also carries routing mesh replies.
  */
 const bridgeTable: NftTableObject = {
   kind: "nft-table",
@@ -56,12 +57,13 @@ const bridgeTable: NftTableObject = {
         hook: { type: "filter", hook: "prerouting", priority: beforeIp, policy: "accept" },
         rules: rules("bridge", [[...fromSandbox, goTo("source")]]),
       },
-      // A sandbox could call its own published port under a neighbour's address. Its answers would then reach the neighbour.
+      // Anti-spoofing: a sandbox could otherwise connect to its own published port with a neighbor's source
+      // address, and have the replies delivered to that neighbor.
       source: {
         rules: rules("bridge", [
           [match(concat(meta("iifname"), payload("ip saddr")), "in", set("sources4")), accept],
           [match(concat(meta("iifname"), payload("ip6 saddr")), "in", set("sources6")), accept],
-          // A sandbox needs these packets to find its gateway. No host forwards them.
+          // Allow ARP and NDP so that the sandbox can resolve its gateway. Hosts never forward them.
           [match(payload("ether type"), "==", "arp"), accept],
           [match(payload("ip6 saddr"), "==", "fe80::/10"), match(meta("l4proto"), "==", "icmpv6"), accept],
           [drop],
@@ -78,12 +80,12 @@ const bridgeTable: NftTableObject = {
             match(payloadBits("link", 0, 32), "==", nodeMacPrefix),
             accept,
           ],
-          // The frame was for this host. With br_netfilter, the bridge itself forwards it after a published port has redirected it.
+          // With br_netfilter, a frame addressed to this host is bridged after DNAT to a published port.
           [match(meta("pkttype"), "==", "host"), accept],
           [drop],
         ]),
       },
-      // With br_netfilter, the rules for IP also see frames that only pass the bridge. The mark tells them what the host routes.
+      // With br_netfilter, IP rules also see purely bridged frames. This mark identifies routed packets.
       input: {
         hook: { type: "filter", hook: "input", priority: beforeIp, policy: "accept" },
         rules: rules("bridge", [[fromClosedPort, setMeta("mark", withBits(meta("mark"), sandboxMark))]]),
@@ -92,7 +94,7 @@ const bridgeTable: NftTableObject = {
   },
 };
 
-/** Keeps the host from routing a sandbox's packet back into its network, unless a published port leads there. */
+/** Stops the host from routing a sandbox's packets back into its network, except to published ports. */
 const routerTable: NftTableObject = {
   kind: "nft-table",
   netns: hostNetns,
@@ -119,7 +121,7 @@ const routerTable: NftTableObject = {
 const portElement = elementOf(closedTableName, bridgeSets, "bridge");
 const routerElement = elementOf(closedTableName, routerSets);
 
-/** Returns the objects that close an overlay network on this host. Each of its sandboxes needs {@link closedPort} too. */
+/** Plans sandbox isolation for an overlay network. Each sandbox also needs {@link closedPort}. */
 export function closedNetworkObjects(bridge: string, tunnel: string): readonly KernelObject[] {
   return [
     bridgeTable,
@@ -129,7 +131,7 @@ export function closedNetworkObjects(bridge: string, tunnel: string): readonly K
   ];
 }
 
-/** Returns the objects that keep a sandbox from the other sandboxes. `link` is the name of its port on the bridge. */
+/** Plans the objects that isolate one sandbox from the others. `link` is its bridge port. */
 export function closedPort(link: string, addresses: readonly IpAddress[]): readonly KernelObject[] {
   const sources = addresses.map((address) => portElement(`sources${familyOf(address)}`, [link, address]));
   return [portElement("closed", [link]), ...sources];

@@ -1,4 +1,4 @@
-// Rules that restrict access to the manager, etcd and gossip ports. They are part of the overlay guard's table.
+// Rules in the overlay guard table that restrict access to the manager, etcd and gossip ports.
 
 import { sandboxMark } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
@@ -6,9 +6,9 @@ import { isSpoofed } from "./filter.ts";
 
 const { accept, ct, drop, fib, goBack, goTo, masked, match, meta, payload, rules, set } = nftables;
 
-/** The sets that these rules look up. */
+/** The nftables sets used by the cluster port rules. */
 export const clusterPortSets = {
-  /** The port of the managers' etcd. Empty on a host without etcd. */
+  /** The etcd port. Empty on hosts that don't run etcd. */
   etcd: { key: ["inet_service"] },
   /** The addresses of the other managers. */
   managers4: { key: ["ipv4_addr"] },
@@ -31,10 +31,10 @@ const passManagers = [
   [match(payload("ip6 saddr"), "in", set("managers6")), accept],
 ] as const;
 
-/** The chains that judge new connections to etcd. One made-up certificate can cost etcd half a second before it refuses the client. */
+/** Filters new etcd connections. A bogus certificate can take etcd half a second to reject. */
 export const etcdChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   "to-own-etcd": { rules: rules("inet", [...passManagers, [drop]]) },
-  // This host's users and containers would arrive with a manager's address.
+  // Filter outbound too: local users and containers would reach etcd from a trusted manager address.
   "to-other-etcd": {
     rules: rules("inet", [
       [match(meta("skuid"), "==", 0), accept],
@@ -58,8 +58,8 @@ const toHost6 = match(payload("ip6 daddr"), "in", set("hosts6"));
 const toIncomingLink = match(fib(["daddr", "iif"], "type"), "==", "local");
 
 /**
- * Keeps containers off the cluster's ports, where NAT would let them use up their node's rate limits. Any bridge
- * may belong to a container engine, so these chains pass only what is known to come from a machine.
+ * Blocks containers from the cluster's ports, where NAT would let them exhaust their node's rate limits. Any
+ * bridge could belong to a container engine, so only traffic known to come from a host or VM is allowed.
  */
 export const controlChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   "forwarded-control": {
@@ -77,7 +77,7 @@ export const controlChains: Readonly<Record<string, nftables.ChainDefinition>> =
       [isSpoofed, drop],
       [match(payload("ip saddr"), "in", set("hosts4")), goBack],
       [match(payload("ip6 saddr"), "in", set("hosts6")), goBack],
-      // New nodes join over the bridge that has this node's address, such as a bridge of virtual machines.
+      // New nodes join over the bridge that has this node's address, such as a VM bridge.
       [toHost4, toIncomingLink, goBack],
       [toHost6, toIncomingLink, goBack],
       [drop],

@@ -26,7 +26,7 @@ export interface Source {
   readonly subnets?: readonly Prefix[];
 }
 
-/** Plans the table that drops new connections from these sources. Without any, there is no table. */
+/** Plans the table that drops new connections from `blocked`. No table is created if it is empty. */
 export function connectionLimitObjects(blocked: readonly Source[]): readonly KernelObject[] {
   const subnets = blocked.flatMap(({ subnets = [] }) => subnets);
   const addresses = blocked

@@ -33,8 +33,9 @@ const hasNoIpsec = [
 ] as const;
 
 /**
- * Matches a node's probe, which no bridge has marked: 6 bytes for port 7 in an IPv4 packet. A sandbox can forge one, and can let two
- * bytes change after this rule. So the rule leaves nothing that would be of use in another network. The offsets are in bits.
+ * Matches a node probe, which has no bridge mark: a 6-byte payload to port 7 in an inner IPv4 packet. A
+ * sandbox can forge a probe and have two bytes altered after this rule, so the match is narrow enough that a
+ * forgery is useless on another network. Offsets are in bits.
  */
 const isEcho = (bytes: number) =>
   [
@@ -52,7 +53,7 @@ function portTable(port: number): KernelObject {
       hook: { type: "filter", hook: "input", priority: priorities.filter - 1, policy: "accept" },
       rules: rules("inet", [[isSecret, match(meta("secpath"), "==", "missing"), drop]]),
     },
-    // The IPsec policies are for packets with this mark. The kernel then routes the packet again.
+    // IPsec policies match on this mark. Setting it makes the kernel reroute the packet.
     output: {
       hook: { type: "route", hook: "output", priority: priorities.mangle, policy: "accept" },
       rules: rules("inet", [
@@ -64,9 +65,10 @@ function portTable(port: number): KernelObject {
     clear: {
       hook: { type: "filter", hook: "output", priority: priorities.filter, policy: "accept" },
       rules: rules("inet", [
-        // A program may use this port of machines that are no nodes. The overlay's guard judges its packets.
+        // Local processes may use this port on hosts outside the cluster. The overlay guard filters their
+        // packets.
         [...isFromProgram, accept],
-        // No policy may exist yet for a peer that this host has only just heard of.
+        // Never send cleartext: a newly discovered peer may not have an IPsec policy yet.
         [isSecret, ...hasNoIpsec, drop],
       ]),
     },
@@ -79,13 +81,14 @@ function portTable(port: number): KernelObject {
 }
 
 const sets = {
-  /** The VXLAN links of the networks whose packets have to be encrypted between the hosts. */
+  /** VXLAN links of encrypted networks. */
   encrypted: { key: ["ifname"] },
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
 
 /**
- * Marks the frames that enter an encrypted tunnel. The host encrypts only these, because the other hosts trust whatever it has
- * encrypted. The packets of a sandbox on an ipvlan network in mode l3 pass the hook `output` too, with any source address.
+ * Marks frames that enter an encrypted tunnel. Only marked frames are encrypted, because peers trust anything
+ * this host encrypts, and an ipvlan L3 sandbox can also send packets through the `output` hook with any
+ * source address.
  */
 const markTable: KernelObject = {
   kind: "nft-table",
@@ -111,8 +114,8 @@ const markTable: KernelObject = {
 const element = elementOf(encryptionTableName, sets);
 
 /**
- * Returns the objects by which a network's packets leave this host only encrypted, and others are dropped when they arrive.
- * `link` is its tunnel, and `port` the UDP port of all encrypted networks.
+ * Plans the rules that enforce encryption of a network's traffic in both directions. `link` is the network's
+ * tunnel, and `port` is the UDP port shared by all encrypted networks.
  */
 export function encryptionObjects({
   link,

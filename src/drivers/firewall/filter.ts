@@ -23,18 +23,18 @@ const {
   withBits,
 } = nftables;
 
-/** A chain for the user's own rules. weft creates it empty and jumps to it first, but never changes its rules. */
+/** Chain for user rules. weft creates it empty and evaluates it first, but never modifies it. */
 const userChain = "user";
 
 /**
- * Docker gives a container with published ports a second interface on this bridge, if its network is weft's. Its other ports
- * must stay closed to weft's other networks there too.
+ * Docker attaches a container on a weft network to this bridge too if it publishes ports. Its unpublished
+ * ports must stay unreachable from other weft networks through this interface.
  */
 export const dockerGatewayBridge = "docker_gwbridge";
 
 const iifname = meta("iifname");
 const oifname = meta("oifname");
-// The set `ifs` has the bridges of weft's networks. "Ours" means a packet on such a bridge, and "others" any other packet.
+// "Ours" means one of weft's bridges (the `ifs` set), and "others" means any other interface.
 export const outOfOurs = match(oifname, "in", set("ifs"));
 export const outOfOthers = match(oifname, "!=", set("ifs"));
 const fromOurs = match(iifname, "in", set("ifs"));
@@ -42,41 +42,39 @@ const fromOthers = match(iifname, "!=", set("ifs"));
 const toOpenDockerBridge = match(oifname, "in", set("dockers"));
 const fromInternal = match(iifname, "in", set("internal"));
 /**
- * Matches packets that came from the underlay, or that a bridge forwards from one port to another. On a bridge with a
- * port to the underlay, {@link sandboxTable} marks the packets that sandboxes send to the host. Other packets have no
- * mark.
+ * Matches packets from the underlay, and packets bridged from one port to another. On an uplinked bridge,
+ * {@link sandboxTable} marks only sandbox-to-host packets, so these are the unmarked ones.
  */
 export const fromUnderlay = [
   match(iifname, "in", set("uplinked")),
   match(masked(meta("mark"), sandboxMark), "==", 0),
 ] as const;
-/** Matches packets between hosts of the cluster, and packets that came inside of them from other hosts' sandboxes. */
+/** Matches tunnel packets between cluster hosts, and the inner packets from remote sandboxes. */
 const isFromOtherHost = match(masked(meta("mark"), tunnelMark), "!=", 0);
-/** Matches a packet whose source address is not reached through the interface on which it arrived. */
+/** Reverse path check: matches if the source address isn't routed via the ingress interface. */
 export const isSpoofed = match(fib(["saddr", "iif"], "present"), "==", "missing");
 /**
- * Matches frames to the addresses that no bridge forwards (IEEE 802.1Q §8.6.3). Linux hands such a frame to the host as if the bridge's
- * port were a link of its own, so no rule about bridges would judge its packet.
+ * Matches frames sent to the reserved MACs that bridges never forward (IEEE 802.1Q §8.6.3). Linux delivers
+ * them to the host on the bridge port itself, bypassing every rule that matches on the bridge.
  */
 export const bypassesBridge = match(payload("ether daddr"), "==", {
   from: "01:80:c2:00:00:00",
   to: "01:80:c2:00:00:0f",
 });
 export const notrack = expressionClause({ kind: "unknown", name: "notrack" });
-/** Matches packets for which an earlier rule has said {@link notrack}. */
+/** Matches packets that an earlier {@link notrack} rule exempted from conntrack. */
 export const isUntracked = match(ct("state"), "has", "untracked");
 export const isNat = match(ct("status"), "has", "dnat");
 const isEstablished = match(ct("state"), "has", "established");
 const isRelated = match(ct("state"), "has", "related");
 const isInvalid = match(ct("state"), "has", "invalid");
-/** The types of the errors that report a path's MTU (RFC 1191 §4, RFC 4443 §3.2). */
+/** ICMP types used for path MTU discovery (RFC 1191 §4, RFC 4443 §3.2). */
 const tooBigTypes = { icmp: 3, icmpv6: 2 };
 const port = [meta("l4proto"), payload("th dport")] as const;
 
 /**
- * The packets that the host forwards. The chain runs just before those of other programs. Packets that weft judges get
- * a mark, and a rule of weft's in the other programs' chains accepts the mark before their catch-all. A packet that is
- * dropped here stays dropped.
+ * Filters forwarded packets, just ahead of other firewalls' chains. Packets that weft handles are marked, and
+ * a rule that weft inserts in those chains accepts the mark before their catch-all. A drop here is final.
  */
 const forward: nftables.ChainDefinition = {
   hook: { type: "filter", hook: "forward", priority: priorities.filter - 1, policy: "accept" },
@@ -87,14 +85,14 @@ const forward: nftables.ChainDefinition = {
     [setMeta("mark", withBits(meta("mark"), acceptMark))],
     [match(concat(iifname, oifname), "in", set("icc")), accept],
     [...fromUnderlay, match(concat(iifname, oifname), "in", set("segment")), accept],
-    // The chain `raw` keeps spoofed packets out of connections, so these rules do not accept them.
+    // Safe because the `raw` chain leaves spoofed packets untracked, so they never match a connection.
     [isEstablished, accept],
     [fromOurs, isSpoofed, jump("spoofed")],
     [isRelated, goTo("related")],
     [fromInternal, drop],
-    // NAT does not rewrite packets outside of a connection. This one would leave with the sandbox's own address.
+    // NAT skips invalid packets, so they would leak out with the sandbox's source address.
     [fromOurs, isInvalid, drop],
-    // Linux drops IPv4 packets from outside whose source is the host's own address, but not such IPv6 packets.
+    // Linux drops inbound packets with a local source address for IPv4, but not for IPv6.
     [match(fib("saddr", "type"), "==", "local"), drop],
     [isNat, accept],
     [match(concat(payload("ip daddr"), ...port), "in", set("open4")), accept],
@@ -108,10 +106,10 @@ const forward: nftables.ChainDefinition = {
       accept,
     ],
     [outOfOurs, drop],
-    // Only packets that begin a connection from a sandbox to another link are left, and no published port has led them there.
+    // All that remains is new connections from a sandbox to a non-weft link, not via a published port.
     [match(oifname, "==", dockerGatewayBridge), drop],
     [toOpenDockerBridge, drop],
-    // The bridge belongs to another program, and that program's firewall may protect it by its policy alone.
+    // Clear the accept mark for other software's bridges, which may rely on a default drop policy.
     [
       match(meta("oifkind"), "==", "bridge"),
       match(oifname, "!=", set("uplinks")),
@@ -121,23 +119,25 @@ const forward: nftables.ChainDefinition = {
 };
 
 /**
- * The packets that sandboxes send to the host itself. Their source must be in the sandbox's network. They may not go to
- * the address of another network's bridge. Sandboxes of an internal network reach only their own bridge, and no
- * published ports. Sandboxes on other hosts may ping this host, and answer it.
+ * Filters traffic from sandboxes to the host. The source must be in the sandbox's network, and the
+ * destination can't be another network's bridge address. Sandboxes on internal networks can reach only their
+ * own bridge, and no published ports. Remote sandboxes may only ping this host and reply to it.
  */
 const input: nftables.ChainDefinition = {
   hook: { type: "filter", hook: "input", priority: priorities.filter, policy: "accept" },
   rules: rules("inet", [
     [fromOthers, accept],
     [isEstablished, accept],
-    // The tunnels' own packets have the mark of the next rule too. They arrive here if the host has its address on such a bridge.
+    // Outer tunnel packets would match the next rule too. They arrive here if the node address is on an
+    // uplinked bridge.
     [...fromUnderlay, accept],
     [isFromOtherHost, match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
-    // A DHCP client has no address yet, nor has a sandbox that checks whether its address is free (RFC 4862 §5.4.2).
+    // Allow the unspecified source address for DHCP and duplicate address detection (RFC 4862 §5.4.2).
     [match(payload("ip saddr"), "!=", "0.0.0.0"), isSpoofed, drop],
     [match(payload("ip6 saddr"), "!=", "::"), isSpoofed, drop],
     [isRelated, goTo("related")],
-    // An error about no connection would still lower the MTU of the host's route, also of the route to another node.
+    // Even an ICMP error that matches no connection would lower the host's path MTU, including to other
+    // nodes.
     [match(payload("icmp type"), "==", tooBigTypes.icmp), drop],
     [match(payload("icmpv6 type"), "==", tooBigTypes.icmpv6), drop],
     [
@@ -150,17 +150,14 @@ const input: nftables.ChainDefinition = {
       match(fib(["daddr", "iif"], "type"), "!=", "local"),
       drop,
     ],
-    // All bridges accept packets to a subnet's anycast address (RFC 4291 §2.6.1), and the sets above do not have it.
+    // Every bridge accepts its subnet-router anycast address (RFC 4291 §2.6.1), which the sets above omit.
     [match(fib(["daddr", "iif"], "type"), "==", "anycast"), drop],
     [fromInternal, match(fib(["daddr", "iif"], "type"), "==", "unicast"), drop],
     [fromInternal, match(concat(...port), "in", set("reserved")), drop],
   ]),
 };
 
-/**
- * ICMP errors, which refer to a connection without being part of it. A sandbox may only send errors about the
- * connections of its own network.
- */
+/** Filters ICMP errors. A sandbox may only send errors about connections on its own network. */
 const related: nftables.ChainDefinition = {
   rules: rules("inet", [
     [fromOthers, accept],
@@ -174,18 +171,18 @@ const related: nftables.ChainDefinition = {
 };
 
 /**
- * Only the host's own programs may use 127.0.0.0/8, even if a bridge routes it for a published port.
+ * Restricts 127.0.0.0/8 to host processes, even when a bridge routes it for a published port.
  *
- * A packet with a spoofed source gets no conntrack entry. Otherwise a sandbox could send a packet to itself in the name
- * of another sandbox, and its own packets to that sandbox would then count as answers. The packet is not dropped here,
- * because it may pass within one bridge. All this holds for sandboxes on other hosts too.
+ * Also keeps spoofed packets out of conntrack. Otherwise a sandbox could send itself a packet with another
+ * sandbox's source address, and its traffic to that sandbox would then count as replies. Spoofed packets
+ * aren't dropped here, because they are allowed within a single bridge. The same applies to remote sandboxes.
  */
 const raw: nftables.ChainDefinition = {
   hook: { type: "filter", hook: "prerouting", priority: priorities.raw, policy: "accept" },
   rules: rules("inet", [
     [match(payload("ip daddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
     [match(payload("ip saddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
-    // Packets between the hosts of a cluster, and frames that only pass an overlay's bridge, need no further lookup.
+    // Skip the remaining lookups for tunnel packets and for frames that only cross an overlay bridge.
     [isUntracked, accept],
     [bypassesBridge, drop],
     [fromOthers, goTo("strangers")],
@@ -195,18 +192,18 @@ const raw: nftables.ChainDefinition = {
 };
 
 /**
- * Drops packets that have a sandbox's address as source but do not come from a network of weft. Conntrack must not see them: it
- * would count them as part of the sandbox's connections, and the host's errors about them would go to the sandbox.
+ * Drops external packets that spoof a sandbox's source address. This must happen before conntrack, which
+ * would treat them as part of the sandbox's connections and send the host's ICMP errors to the sandbox.
  */
 const strangers: nftables.ChainDefinition = {
   rules: rules("inet", [
     [match(fib("saddr", "oifname"), "!=", set("ifs")), accept],
-    // Other machines on the underlay have addresses of the same subnet, and their packets may arrive on any link.
+    // Exempt uplinked subnets: underlay machines share them, and their packets can arrive on any link.
     [match(fib("saddr", "oifname"), "!=", set("uplinked")), drop],
   ]),
 };
 
-/** The chains that decide which packets pass. */
+/** The filter chains of the host table. */
 export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   [userChain]: { rules: [], kept: true },
   raw,
@@ -214,8 +211,8 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
   related,
   input,
   forward,
-  // weft may have turned the host into a router, but only for its own networks. Bridges that were created later belong
-  // to other container engines, whose traffic passes.
+  // If weft enabled forwarding, limit it to weft's networks. Bridges created since then belong to other
+  // container engines, so their traffic is allowed too.
   "not-ours": {
     rules: rules("inet", [
       [match(meta("iifkind"), "==", "bridge"), match(iifname, "!=", set("guarded")), accept],
@@ -231,7 +228,7 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
       [accept],
     ]),
   },
-  // If weft had not turned forwarding on, Docker would have, and its policy would drop these packets.
+  // If weft hadn't enabled forwarding, Docker would have, and its default policy would drop these packets.
   "to-docker": {
     rules: rules("inet", [
       [isEstablished, goBack],
@@ -240,26 +237,24 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
       [verdictMap(meta("nfproto"), "foreign")],
     ]),
   },
-  // Machines on the underlay cannot use the host as a router either, but their answers to sandboxes pass.
+  // Underlay machines can't use the host as a router either, but their replies to sandboxes are allowed.
   neighbours: { rules: rules("inet", [[isEstablished, goBack], [goTo("to-others")]]) },
   spoofed: { rules: rules("inet", [[...fromUnderlay, goBack], [drop]]) },
 };
 
 /**
- * NF_BR_PRI_FILTER_BRIDGED of linux/netfilter_bridge.h. It runs before br_netfilter (priority 0) passes packets to the
- * rules for IP.
+ * NF_BR_PRI_FILTER_BRIDGED from linux/netfilter_bridge.h. Runs before br_netfilter (priority 0) hands packets
+ * to the IP hooks.
  */
 export const beforeIp = -200;
 
-/**
- * weft puts two kinds of links into its group: veth pairs for sandboxes, and VLAN sub-interfaces, which lead elsewhere.
- */
+/** Also checks the link kind, since weft's link group includes VLAN subinterfaces as well as veths. */
 const fromSandbox = [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "veth")] as const;
 const isTagged = match(payload("ether type"), "==", ["vlan", "8021ad"]);
 
 /**
- * The chains of {@link sandboxTable}. They mark the packets that come from sandboxes, and keep VLAN tags of the sandboxes'
- * choice from the underlay.
+ * The chains of {@link sandboxTable}. They mark packets from sandboxes and stop sandboxes from sending
+ * VLAN-tagged frames to the underlay.
  */
 export const sandboxMarkChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   prerouting: {
@@ -269,11 +264,11 @@ export const sandboxMarkChains: Readonly<Record<string, nftables.ChainDefinition
   forward: {
     hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
     rules: rules("bridge", [
-      // If the parent carries VLANs, a frame with a tag of the sandbox's choice would enter one of them.
+      // Prevent VLAN hopping: on a trunk parent, a tagged frame would enter any VLAN the sandbox chose.
       [...fromSandbox, isTagged, match(meta("oifgroup"), "!=", linkGroup), drop],
       [...fromSandbox, isTagged, match(meta("oifkind"), "!=", "veth"), drop],
-      // The bridge itself forwards the frame, and these ports may exchange frames. Without the mark, the rules for
-      // IP let it pass.
+      // The bridge has already allowed this port-to-port frame. Clear the mark so that the IP rules accept
+      // it.
       [
         match(masked(meta("mark"), sandboxMark), "==", sandboxMark),
         setMeta("mark", withBits(meta("mark"), 0, sandboxMark)),

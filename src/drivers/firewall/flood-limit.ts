@@ -1,4 +1,4 @@
-// A tunnel that floods sends one copy of a frame to each host. Without a limit, one container could fill the links between all hosts.
+// Rate-limits flooded frames. Each is copied to every host, so one container could saturate the underlay.
 
 import type { MacAddress } from "../../core/index.ts";
 import {
@@ -13,9 +13,9 @@ import { beforeIp } from "./filter.ts";
 
 const { accept, concat, drop, goTo, insert, match, meta, payload, rules, set } = nftables;
 
-/** How much each sender may flood in a second. */
+/** Flooded traffic allowed per sender per second. */
 export const floodLimit = { frames: 1000, bytes: 1_000_000 } as const;
-/** How long the kernel remembers a sender after its last frame, in minutes. */
+/** How long the kernel keeps a sender's rate-limit state after its last frame. */
 export const floodMemoryMinutes = 10;
 
 const ofSenders = {
@@ -26,11 +26,11 @@ const ofSenders = {
 } as const;
 
 const sets = {
-  /** The tunnels that flood. */
+  /** Tunnels with flooding enabled. */
   tunnels: { key: ["ifname"] },
-  /** Each of them with the MAC addresses that it sends to a single host. */
+  /** Known unicast MAC addresses per tunnel. Frames to these go to a single host. */
   unicast: { key: ["ifname", "ether_addr"] },
-  /** What each sender has used of its limits, and how many of its frames were over them. */
+  /** Per-sender rate-limit state and drop counters. */
   frames: ofSenders,
   bytes: ofSenders,
   dropped: ofSenders,
@@ -50,7 +50,7 @@ function hookChain(hook: "forward" | "output", limiting: string): nftables.Chain
   };
 }
 
-/** Each sender has its own limit, so a flood takes nothing from the others. */
+/** Limits are per sender, so that one sender's flood doesn't starve the others. */
 function limitChain(sender: nftables.Term): nftables.ChainDefinition {
   const { frames, bytes } = floodLimit;
   const perSecond = { kind: "limit", perSeconds: 1n } as const;
@@ -81,7 +81,8 @@ const table: NftTableObject = {
     sets,
     chains: {
       forward: hookChain("forward", "from-sandbox"),
-      // A sandbox can make its host answer to a MAC address that nobody has. The host's limit is under the tunnel's name.
+      // A sandbox can make the host flood by eliciting replies to an unknown MAC. The host's limit is keyed
+      // by tunnel.
       output: hookChain("output", "from-host"),
       "from-sandbox": limitChain(meta("iifname")),
       "from-host": limitChain(meta("oifname")),
@@ -89,15 +90,15 @@ const table: NftTableObject = {
   },
 };
 
-/** Returns the objects that limit what a tunnel floods. Each address on another host needs {@link unicastAddress} too. */
+/** Plans the flood rate limit for a tunnel. Each remote MAC also needs {@link unicastAddress}. */
 export function floodLimitObjects(tunnel: string): readonly KernelObject[] {
   return [table, element("tunnels", [tunnel])];
 }
 
-/** Returns the object that takes the frames to one MAC address out of the limit. */
+/** Returns the set element that exempts frames to `mac` from the flood limit. */
 export function unicastAddress(tunnel: string, mac: MacAddress): KernelObject {
   return element("unicast", [tunnel, mac]);
 }
 
-/** The set in which the kernel counts the dropped frames of each bridge port, as an element without a key. */
+/** A keyless element that identifies the set of per-port drop counters. */
 export const droppedFloods = element("dropped", []);

@@ -5,26 +5,27 @@ import { arrayOf, recordOf } from "../../store/index.ts";
 import type { DriverNetwork } from "../contract.ts";
 import { element, protocolOf } from "./table.ts";
 
-/** How the host forwarded packets before weft turned forwarding on. It is kept in the records of networks. */
+/** The host's forwarding settings before weft enabled forwarding, stored in network records. */
 export const ForwardingAnswer = recordOf({
   forwardedBefore: recordOf({ 4: z.boolean(), 6: z.boolean() }),
-  /** The links whose `forwarding` was on, and `default` if it was on for new links. Absent for none. */
+  /** Links that had `forwarding` enabled, including the `default` entry. Omitted if empty. */
   forwardingLinks: recordOf({ 4: arrayOf(z.string()), 6: arrayOf(z.string()) }).optional(),
-  /** The links whose `force_forwarding` was on (Linux 6.17). Absent for none. */
+  /** Links that had `force_forwarding` enabled (Linux 6.17). Omitted if empty. */
   forcedLinks: arrayOf(z.string()).optional(),
   /** The links that had an IPv6 default route from a router advertisement. */
   advertisedLinks: arrayOf(z.string()),
   /**
-   * Bridges that were in use when weft made the host forward. The host's own way out may be a port of such a bridge, so
-   * weft does not forward for them. A bridge that comes later belongs to an engine that wants its traffic forwarded.
+   * Bridges already in use when weft enabled forwarding. They may carry the host's uplink, so weft doesn't
+   * forward for them. Bridges created later are assumed to belong to a container engine that needs
+   * forwarding.
    */
   guardedBridges: arrayOf(z.string()),
-  /** The links whose MTU is too small for IPv6 now: Linux has no IPv6 settings for them. Sorted; absent for none. */
+  /** Sorted links whose MTU is too small for IPv6, so they have no IPv6 sysctls. Omitted if empty. */
   smallLinks: arrayOf(z.string()).optional(),
 });
 export type ForwardingAnswer = z.infer<typeof ForwardingAnswer>;
 
-/** True when Linux has no IPv6 settings for the link, because its MTU is too small. */
+/** Whether the link's MTU is too small for IPv6, in which case it has no IPv6 sysctls. */
 export function isSmallLink(
   { smallLinks = [] }: Pick<ForwardingAnswer, "smallLinks">,
   link: string,
@@ -38,14 +39,14 @@ const forwardingKey: Readonly<Record<Family, string>> = {
 };
 
 /**
- * Returns the objects that make the host forward the traffic of a network with a way out. If weft turned forwarding on,
- * they also keep other traffic from being forwarded.
+ * Plans IP forwarding for a non-internal network. If forwarding was off before weft, also blocks forwarding
+ * of unrelated traffic.
  */
 export function hostForwarding(network: DriverNetwork, answer: ForwardingAnswer): KernelObject[] {
   if (network.internal) return [];
   const objects: KernelObject[] = [];
-  // Linux ignores router advertisements on a host that forwards. It removes the default routes learned from them as
-  // soon as forwarding begins, unless accept_ra is 2 by then.
+  // Once forwarding is enabled, Linux ignores router advertisements and deletes the default routes learned
+  // from them, unless accept_ra is already 2.
   for (const link of answer.advertisedLinks) {
     if (isSmallLink(answer, link)) continue;
     objects.push({
@@ -72,19 +73,19 @@ export function hostForwarding(network: DriverNetwork, answer: ForwardingAnswer)
   }
   if (familiesOf(network).some((family) => !answer.forwardedBefore[family]))
     objects.push(...answer.guardedBridges.map((link) => element("guarded", [link])));
-  // Linux sets this to 0 when forwarding begins and to 1 when it ends. weft wants the 0 too, so that it remembers the
-  // former value and restores it.
+  // Linux sets this to 0 when forwarding is enabled and to 1 when it is disabled. Include it in the plan so
+  // that the original value is saved and restored.
   if (network.ipv4 && !answer.forwardedBefore[4])
     objects.push({ kind: "sysctl", netns: hostNetns, key: "net/ipv4/conf/all/accept_redirects", value: "0" });
   return objects;
 }
 
 /**
- * Returns the objects for the links from which the host forwarded packets before weft, so that it still does. IPv4
- * forwards a packet if `forwarding` is on for the link on which it arrived. IPv6 needs `force_forwarding` for that.
+ * Preserves per-link forwarding that was configured before weft. IPv4 forwards a packet if its ingress link
+ * has `forwarding` enabled; the IPv6 equivalent is `force_forwarding`.
  *
- * Linux copies the host's setting to every link, both when it is turned on and when it is turned off. So the links'
- * settings are wanted too: weft restores them after the host's.
+ * Toggling the global setting overwrites every link's value, so the plan includes the per-link sysctls and
+ * weft restores them after the global one.
  */
 function forwardingByLink(family: Family, answer: ForwardingAnswer): KernelObject[] {
   const { forwardingLinks, forcedLinks = [] } = answer;

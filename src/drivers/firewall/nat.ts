@@ -26,8 +26,8 @@ const onAddress = (family: "ip" | "ip6") =>
   concat(payload(`${family} daddr`), meta("l4proto"), payload("th dport"));
 
 /**
- * The chains that redirect connections to published ports. Packets to ::1 and packets from link-local addresses are not
- * redirected, because a sandbox's answer would not find its way back. They reach the socket that reserves the port.
+ * DNAT chains for published ports. Packets to ::1 or from link-local addresses are skipped, because replies
+ * would have no return path. They go to the socket that reserves the port instead.
  */
 const portChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   published: {
@@ -51,20 +51,17 @@ const portChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   },
 };
 
-/**
- * Chooses the source address. Packets to the outside get the host's address. So do packets whose answers would
- * otherwise not return through the host.
- */
+/** Source NAT for outbound traffic, and for packets whose replies would otherwise bypass the host. */
 const postrouting: nftables.ChainDefinition = {
   hook: { type: "nat", hook: "postrouting", priority: priorities.srcnat, policy: "accept" },
   rules: rules("inet", [
     [outOfOurs, isNat, match(fib("saddr", "type"), "==", "local"), masquerade()],
     [isNat, match(concat(oifname, payload("ip saddr")), "in", set("own4")), masquerade()],
     [isNat, match(concat(oifname, payload("ip6 saddr")), "in", set("own6")), masquerade()],
-    // The target may be on the client's network too. Without NAT it would answer the client directly.
+    // The target may also be on the client's network, and without SNAT it would reply directly.
     [isNat, outOfOurs, match(payload("ip saddr"), "in", set("pools4")), masquerade()],
     [isNat, outOfOurs, match(payload("ip6 saddr"), "in", set("pools6")), masquerade()],
-    // The host forwards packets of machines on the underlay without changing them.
+    // Forward packets from underlay machines without NAT.
     [...fromUnderlay, outOfOthers, accept],
     [outOfOthers, snat("ip", map(payload("ip saddr"), "snat4"), { data: "address" })],
     [outOfOthers, snat("ip6", map(payload("ip6 saddr"), "snat6"), { data: "address" })],
@@ -73,7 +70,7 @@ const postrouting: nftables.ChainDefinition = {
   ]),
 };
 
-/** The chains that rewrite addresses: the target for published ports, the source for packets to the outside. */
+/** The NAT chains: DNAT for published ports and SNAT for outbound traffic. */
 export const natChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   ...portChains,
   postrouting,

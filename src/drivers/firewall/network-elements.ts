@@ -10,44 +10,38 @@ import type { DriverNetwork, DriverPool } from "../contract.ts";
 import { element, protocolOf } from "./table.ts";
 
 /**
- * How one family of a bridge network reaches the outside. The modes are Docker's: gwMode in moby's
- * daemon/libnetwork/drivers/bridge/bridge_linux.go.
+ * A bridge network's external connectivity for one address family. Matches Docker's gwMode (moby:
+ * daemon/libnetwork/drivers/bridge/bridge_linux.go).
  *
- * - `nat`: packets leave with the host's address, and published ports of the host are redirected. Nothing else comes
- *   in.
- * - `nat-unprotected`: the same, but sandboxes can also be reached at their own addresses.
- * - `routed`: addresses are not rewritten. Published ports are open at the sandbox's own address.
- * - `isolated`: the bridge itself has no address. Only for internal networks.
+ * - `nat`: outbound traffic is masqueraded, and only published ports are reachable.
+ * - `nat-unprotected`: like `nat`, but sandboxes are also reachable at their own addresses.
+ * - `routed`: no NAT. Published ports are opened on the sandbox's address.
+ * - `isolated`: the bridge has no address. Internal networks only.
  */
 export type GatewayMode = (typeof gatewayModes)[number];
 
-/** All values of {@link GatewayMode}. */
 export const gatewayModes = ["nat", "nat-unprotected", "routed", "isolated"] as const;
 
-/** Returns true if the mode uses NAT. */
 export function translates(mode: GatewayMode): boolean {
   return mode === "nat" || mode === "nat-unprotected";
 }
 
-/** The options of a network that decide about its rules on the host. */
+/** The network options that affect the host's firewall rules. */
 export interface HostRuleOptions {
-  /** Whether sandboxes of the network may talk to each other (inter-container communication). */
+  /** Whether inter-container communication is allowed on the network. */
   readonly icc: boolean;
-  /** Whether packets to the outside get the host's address. */
+  /** Whether outbound traffic is masqueraded behind the host's address. */
   readonly masquerade: boolean;
-  /** The host's address for published ports that name none. Default: all addresses of the host. */
+  /** Host address to bind when a published port doesn't specify one. Defaults to all addresses. */
   readonly hostBindingIpv4: IpAddress | undefined;
   readonly gatewayMode: Readonly<Record<Family, GatewayMode>>;
-  /** Interfaces of the host from which published ports can be reached at the sandboxes' own addresses. */
+  /** Host interfaces that may reach published ports directly at the sandbox's address. */
   readonly trustedInterfaces: readonly string[];
-  /** The host's address for packets to the outside. Default: the address of the interface by which a packet leaves. */
+  /** SNAT address for outbound traffic. Defaults to the address of the egress interface. */
   readonly hostAddress: Readonly<Record<Family, IpAddress | undefined>>;
 }
 
-/**
- * The bridge of a network. `addresses` are the bridge's own. `hasUplink` is true if the bridge has a port to the
- * underlay.
- */
+/** A network's bridge, its addresses, and whether it has an underlay port. */
 export interface NetworkBridge {
   readonly bridge: string;
   readonly addresses: readonly InterfaceAddress[];
@@ -74,7 +68,7 @@ export function networkElements(
   return [...elements, ...network.pools.flatMap((pool) => wayOutElements(pool, options, bridge))];
 }
 
-/** Returns the elements for one family of a network with a way out. */
+/** Returns the set elements that give one address pool external connectivity. */
 function wayOutElements(
   { family, pool }: DriverPool,
   options: HostRuleOptions,

@@ -33,20 +33,20 @@ const {
   withBits,
 } = nftables;
 
-/** The UDP ports of a cluster's tunnels, on all its hosts. */
+/** The cluster-wide UDP ports for VXLAN tunnels. */
 export interface TunnelPorts {
   readonly clear: number;
-  /** It takes only packets that IPsec has decrypted. */
+  /** Accepts only packets that IPsec has decrypted. */
   readonly encrypted: number;
 }
 
-/** Returns the ports of a cluster with this data path port. */
+/** Derives the tunnel ports from the cluster's data path port. */
 export function tunnelPorts(port: number): TunnelPorts {
   return { clear: port, encrypted: port + 1 };
 }
 
 const sets = {
-  /** The VTEP address of each node. This host's own address is among them. */
+  /** The VTEP address of every node, including this one. */
   nodes4: { key: ["ipv4_addr"] },
   nodes6: { key: ["ipv6_addr"] },
   /** The addresses of the other hosts that share a network with this host. */
@@ -54,7 +54,7 @@ const sets = {
   peers6: { key: ["ipv6_addr"] },
   /** Bridges of overlay networks. */
   overlays: { key: ["ifname"] },
-  /** The MAC address that this host has on these bridges. */
+  /** This host's MAC address on the overlay bridges. */
   macs: { key: ["ether_addr"] },
   ...clusterPortSets,
   /** Bridges of internal overlay networks. */
@@ -63,13 +63,13 @@ const sets = {
 
 const element = elementOf(overlayTableName, sets);
 
-/** Matches packets that came through a tunnel, or that a bridge has marked on their way into one. */
+/** Matches packets received from a tunnel, or marked by a bridge before entering one. */
 export const isMarked = match(masked(meta("mark"), tunnelMark), "==", tunnelMark);
-/** Makes a packet match {@link isMarked}. */
+/** Sets the mark that {@link isMarked} matches. */
 const addMark = setMeta("mark", withBits(meta("mark"), tunnelMark));
 /**
- * Matches packets that a program of this host has written. A tunnel's packet keeps the socket of the program whose data it
- * carries, but then it has the mark. The sockets of sandboxes are in other namespaces, and have no owner here.
+ * Matches packets sent directly by a host process. An encapsulated packet keeps the inner packet's socket, so
+ * it is excluded by its mark. Sandbox sockets are in other namespaces and have no owner here.
  */
 export const isFromProgram = [
   match(meta("skuid"), ">=", 0),
@@ -82,10 +82,7 @@ const fromPeerToNode = (header: "ip" | "ip6", family: Family) => [
   match(payload("udp sport"), "==", tunnelSourcePorts),
 ];
 
-/**
- * Matches a packet that a tunnel would take if it were UDP and came to its port: a VXLAN header with a VNI other than 0
- * (RFC 7348 §5).
- */
+/** Matches a VXLAN header with a nonzero VNI, regardless of protocol and port (RFC 7348 §5). */
 const hasVxlanHeader = [
   match(payloadBits("transport", 64, 32), "==", 0x0800_0000),
   match(payloadBits("transport", 96, 24), "!=", 0),
@@ -97,14 +94,14 @@ const betweenNodes = (header: "ip" | "ip6", family: Family) => [
   match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
 ];
 
-/** The VNI of the probes that nodes send to each other. No network has it. */
+/** The VNI reserved for node-to-node probes. */
 export const probeVni = 2 ** 24 - 1;
-/** Matches a tunnel's packets with this VNI. */
+/** Matches VXLAN packets that carry the probe VNI. */
 export const hasProbeVni = match(payloadBits("transport", 96, 24), "==", probeVni);
 
 /**
- * Matches a probe, which any node may send. It is at most a TCP SYN inside the tunnel. So if the kernel splits it, no second part has
- * room for an IP header.
+ * Matches a probe, which any node may send. The size is capped at an encapsulated TCP SYN, so if the kernel
+ * segments the packet, a second segment is too short to hold an IP header.
  */
 const isProbe = (header: "ip" | "ip6", family: Family) => [
   ...betweenNodes(header, family),
@@ -113,13 +110,13 @@ const isProbe = (header: "ip" | "ip6", family: Family) => [
   match(meta("length"), "<=", family === 4 ? 110 : 130),
   limit(probesPerSecond, 1, probesPerSecond),
 ];
-/** Each probe costs the daemon some time. */
+/** Rate-limited because the daemon has to process every probe. */
 const probesPerSecond = 2000;
 
-/** Just before conntrack joins fragments (NF_IP_PRI_CONNTRACK_DEFRAG of linux/netfilter_ipv4.h). */
+/** Just before defragmentation (NF_IP_PRI_CONNTRACK_DEFRAG in linux/netfilter_ipv4.h). */
 export const beforeReassembly = -401;
 
-/** The chains that judge packets to the tunnels' ports. Only such packets meet their rules. */
+/** Chains that filter packets sent to the tunnel ports. Other traffic skips them. */
 const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   arriving: {
     rules: rules("inet", [
@@ -129,25 +126,25 @@ const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   },
   "from-node": {
     rules: rules("inet", [
-      // A container on any bridge can write a node's address into its packets, also one of another engine.
+      // A container on any bridge, including another engine's, can spoof a node's address.
       [match(meta("iifkind"), "==", "bridge"), isSpoofed, drop],
-      // The packet inside keeps the mark. Without a conntrack entry, no NAT can lead the packet to a sandbox.
+      // The inner packet inherits the mark. Skipping conntrack stops NAT from redirecting it to a sandbox.
       [addMark, notrack, accept],
     ]),
   },
-  // A tunnel listens on all addresses of the host, but the other hosts guard only one of them. A tracked packet was sent to
-  // another port or address, and NAT has led it here.
+  // The tunnel listens on every host address, but other hosts only guard traffic to the VTEP. Tracked packets
+  // are rejected because NAT redirected them from another port or address.
   receiving: {
     rules: rules("inet", [
       [isUntracked, ...fromPeerToNode("ip", 4), accept],
-      // An extension header can hide the UDP header from the sender's rules; see the chain `forward`.
+      // An extension header can hide the UDP header from the sending host's rules; see the `forward` chain.
       [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...fromPeerToNode("ip6", 6), accept],
       [isUntracked, ...isProbe("ip", 4), accept],
       [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...isProbe("ip6", 6), accept],
       [drop],
     ]),
   },
-  // A node may route another program's tunnels between the other nodes.
+  // A node may route third-party VXLAN traffic between other nodes.
   "forwarded-vxlan": {
     rules: rules("inet", [
       [match(payload("ip saddr"), "in", set("nodes4")), accept],
@@ -155,7 +152,7 @@ const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
       [goTo("no-tunnel")],
     ]),
   },
-  // The packet would arrive with this host's address, so the other host could not tell it from a tunnel's packet.
+  // These packets would arrive from this host's address and be indistinguishable from real tunnel traffic.
   "no-tunnel": {
     rules: rules("inet", [
       [match(payload("ip daddr"), "in", set("nodes4")), drop],
@@ -165,17 +162,18 @@ const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
 };
 
 /**
- * Drops the IPv6 packets that become a tunnel's if two neighbouring bytes of the IPv6 header change. It reads bytes, not protocols,
- * because the next header can change. The offsets are in bits: RFC 8200 §3 and §4.5, and RFC 7348 §5.
+ * Drops IPv6 packets that would become tunnel packets if two adjacent bytes of the IPv6 header were
+ * overwritten. Matches on raw offsets because Next Header itself can change. Offsets are in bits (RFC 8200 §3
+ * and §4.5, RFC 7348 §5).
  */
 function nearlyTunnelChain({ clear, encrypted }: TunnelPorts): nftables.ChainDefinition {
   const afterHeader = (offset: number, length: number) => payloadBits("network", 320 + offset, length);
   const ports = { from: clear, to: encrypted };
   return {
     rules: rules("inet", [
-      // A datagram for a tunnel, with any next header and any destination.
+      // A VXLAN datagram, regardless of Next Header and destination address.
       [match(afterHeader(16, 16), "==", ports), match(afterHeader(64, 32), "==", 0x0800_0000), drop],
-      // Its first fragment. The receiver would remove the fragment's header before its rules see the packet.
+      // The first fragment of a VXLAN datagram. The receiver strips the fragment header before its rules run.
       [
         match(afterHeader(80, 16), "==", ports),
         match(afterHeader(0, 8), "==", 17),
@@ -186,7 +184,7 @@ function nearlyTunnelChain({ clear, encrypted }: TunnelPorts): nftables.ChainDef
   };
 }
 
-/** Returns a base chain that accepts what its rules do not drop. */
+/** Returns a base filter chain with an accept policy. */
 export function filterChain(
   hook: nftables.ChainHook["hook"],
   priority: number,
@@ -196,20 +194,21 @@ export function filterChain(
 }
 
 /**
- * VXLAN has no authentication, so this table lets only the tunnels of the cluster's hosts send to the tunnels' ports. It never
- * trusts a VNI: the kernel may split a packet after the rules have seen it, and each part has a VNI of its own.
+ * VXLAN is unauthenticated, so this table lets only cluster hosts' tunnels send to the tunnel ports. It never
+ * trusts the VNI, because the kernel may segment a packet after filtering and each segment can carry a
+ * different one.
  *
- * Every packet between the hosts passes these rules, so they are few. VXLAN packets get no conntrack entry, which would cost
- * more than all the rules.
+ * These rules run on every packet between hosts, so they are kept to a minimum. VXLAN packets skip conntrack,
+ * which would cost more than all the rules combined.
  */
 function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
   const toTunnel = match(payload("udp dport"), "==", { from: clear, to: encrypted });
   const chains = {
-    // A packet counts as arrived where its last fragment did. So each fragment has to prove its own way.
+    // A reassembled packet takes the ingress interface of its last fragment, so check each fragment.
     fragments: filterChain("prerouting", beforeReassembly, [
       [match(meta("iifkind"), "==", "bridge"), goTo("from-bridge")],
       [bypassesBridge, drop],
-      // A tunnel that is no port of a bridge would hand its frames to the host itself.
+      // A tunnel that isn't attached to a bridge would deliver its frames to the host's IP stack.
       [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "vxlan"), drop],
     ]),
     "from-bridge": {
@@ -218,11 +217,11 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
         [...betweenNodes("ip6", 6), isSpoofed, drop],
       ]),
     },
-    // The chain `raw` of weft's other table passes untracked packets, so it runs later.
+    // Must run before the host table's `raw` chain, which accepts untracked packets.
     raw: filterChain("prerouting", priorities.raw - 1, [
       [toTunnel, jump("arriving")],
-      // With br_netfilter, an answer that only passes the bridge could match an older connection of the host itself,
-      // and would be translated like it.
+      // With br_netfilter, a bridged reply could match one of the host's earlier connections and be NATed
+      // accordingly.
       [
         match(meta("iifname"), "in", set("overlays")),
         match(payload("ether daddr"), "!=", set("macs")),
@@ -240,7 +239,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
         drop,
       ],
       [...toEtcd, goTo("to-own-etcd")],
-      // A frame to the MAC address of a bridge's port is not tracked, so it is never new.
+      // Frames sent to a bridge port's MAC are untracked, so they never match `ct state new`.
       [isUntracked, match(payload("tcp dport"), "in", set("etcd")), goTo("to-own-etcd")],
     ]),
     forward: filterChain("forward", priorities.filter - 2, [
@@ -251,22 +250,22 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
         match(ct("state"), "has", "new"),
         drop,
       ],
-      // A bridge hands a frame to the host also if it has the MAC address of a port. The host would route it without NAT.
+      // A bridge also delivers frames sent to a port's MAC to the host, which would route them without NAT.
       [
         isUntracked,
         match(meta("oifname"), "!=", set("overlays")),
         match(meta("iifname"), "in", set("overlays")),
         drop,
       ],
-      // With NET_RAW, a container chooses where the network card writes its packet's checksum (PACKET_VNET_HDR of packet(7)).
-      // So two bytes can change after all rules. IPv6 has no checksum that protects its own header.
+      // With NET_RAW, a container controls where checksum offload writes (PACKET_VNET_HDR in packet(7)), so
+      // it can overwrite two bytes after filtering. IPv6 has no header checksum to catch this.
       [match(meta("nfproto"), "==", "ipv6"), match(ct("state"), "lacks", "untracked"), jump("nearly-tunnel")],
-      // The two bytes can be the protocol, the port or a part of the VXLAN header, but only one of them.
+      // A two-byte overwrite can change the protocol, the port or the VXLAN header, but only one of them.
       [match(ct("state"), "lacks", "untracked"), ...hasVxlanHeader, goTo("forwarded-vxlan")],
     ]),
     output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
-    // All NAT has chosen the packet's destination by now. Only a tracked packet can get this host's address by NAT, so the
-    // host still forwards between other nodes.
+    // DNAT is complete at this point. Only tracked packets can be masqueraded as this host, so untracked
+    // traffic between other nodes is still forwarded.
     postrouting: filterChain("postrouting", priorities.srcnat - 1, [
       [toTunnel, match(ct("state"), "lacks", "untracked"), goTo("no-tunnel")],
       [...isFromProgram, toTunnel, goTo("no-tunnel")],
@@ -284,7 +283,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
   };
 }
 
-/** Marks what this host itself sends through the tunnels, so that {@link guardTable} can tell it from forged packets. */
+/** Marks the host's own tunneled traffic so that {@link guardTable} doesn't treat it as forged. */
 const ownMarkTable: NftTableObject = {
   kind: "nft-table",
   netns: hostNetns,
@@ -303,21 +302,21 @@ const ownMarkTable: NftTableObject = {
   },
 };
 
-/** The VTEPs that a host of a cluster knows. */
+/** The cluster's VTEPs and protected ports, as known to this host. */
 export interface TunnelEnds {
   /** The cluster's data path port; see {@link tunnelPorts}. */
   readonly port: number;
-  /** The address of this host's end (VTEP). */
+  /** This host's VTEP address. */
   readonly own: IpAddress;
-  /** The VTEP address of each node, `own` included. A node counts also while it has no network. */
+  /** The VTEP address of every node, including `own` and nodes with no networks. */
   readonly all: readonly IpAddress[];
-  /** Set on a host whose etcd has to be guarded too. */
+  /** Set if this host runs an etcd member that needs protecting. */
   readonly etcd?: EtcdPeers | undefined;
-  /** The ports that are closed to containers, and the nodes' addresses other than their VTEPs. */
+  /** Control-plane ports that containers can't reach, and the nodes' non-VTEP addresses. */
   readonly control?: { readonly ports: readonly number[]; readonly addresses: readonly IpAddress[] };
 }
 
-/** Who may open connections to a manager's etcd. */
+/** The hosts allowed to connect to a manager's etcd. */
 export interface EtcdPeers {
   /** The TCP port of etcd on all managers. */
   readonly port: number;
@@ -326,8 +325,9 @@ export interface EtcdPeers {
 }
 
 /**
- * Returns the objects that keep strangers out of all overlay networks of a cluster. The other hosts trust this host's address, so it
- * needs them also while it has no network. Nobody but a machine that forges the address of a host gets in.
+ * Plans the rules that keep external hosts out of the cluster's overlay networks. Needed even on a host with
+ * no networks, because other nodes trust its address. They don't stop a machine that can spoof a node's
+ * address.
  */
 export function nodeGuardObjects(ends: TunnelEnds, uplinks: readonly string[]): readonly KernelObject[] {
   const { port, all, etcd, control } = ends;
@@ -346,23 +346,23 @@ export function nodeGuardObjects(ends: TunnelEnds, uplinks: readonly string[]): 
 /** An overlay network on this host. */
 export interface GuardedNetwork {
   readonly bridge: string;
-  /** The bridge's own MAC address. */
   readonly mac: MacAddress;
   /** The cluster's data path port. */
   readonly port: number;
 }
 
-/** Returns what an overlay network adds to the guard. It wants the table too, so that no tunnel is ever without it. */
+/** Plans an overlay network's guard entries. Includes the table, so no tunnel is ever unprotected. */
 export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): readonly KernelObject[] {
   return [guardTable(tunnelPorts(port)), ownMarkTable, element("overlays", [bridge]), element("macs", [mac])];
 }
 
-/** Returns the object that keeps the containers of an internal overlay from connecting to their host. */
+/** Returns the set element that blocks an internal overlay's containers from connecting to the host. */
 export const closedHost = (bridge: string): KernelObject => element("internal", [bridge]);
 
 /**
- * Returns the object that lets another node send into this host's overlay networks. `vtep` is its address. A node that has told of no
- * endpoint gets none: it may have been away since this host joined, and then its guard does not know this host.
+ * Returns the set element that accepts overlay traffic from the node at `vtep`. Nodes that haven't announced
+ * an endpoint don't get one: they may have been offline since this host joined, in which case their own guard
+ * doesn't cover it.
  */
 export function guardException(vtep: IpAddress): KernelObject {
   return element(`peers${familyOf(vtep)}`, [vtep]);

@@ -19,7 +19,7 @@ export function bridgePublishing(
   return { mode: { 4: mode(4), 6: mode(6) }, hostAddress: options.hostBindingIpv4 };
 }
 
-/** Returns the objects for the ports that are published through an endpoint of a bridge network. */
+/** Plans the objects for a bridge endpoint's published ports. */
 export function planBridgePorts(
   bridge: string,
   options: HostRuleOptions,
@@ -27,8 +27,8 @@ export function planBridgePorts(
 ): readonly Wanted[] {
   const wanted = portsOf(translated);
   if (!options.icc) wanted.push(...translated.flatMap((port) => proxiedPort(bridge, port)));
-  // A connection to 127.0.0.1 reaches a sandbox only if its bridge has `route_localnet`. The chain `raw` keeps other
-  // machines from using that.
+  // Connections to 127.0.0.1 need `route_localnet` on the bridge to reach a sandbox. The `raw` chain stops
+  // other machines from exploiting it.
   if (translated.some((port) => familyOf(port.hostAddress) === 4 && isTranslated(port)))
     wanted.push({ object: localRoutes(bridge) });
   return [...wanted, ...open.flatMap((port) => directPort(options, port))];
@@ -41,11 +41,11 @@ function portsOf(translated: readonly PublishedPort[]): Wanted[] {
     const { protocol, hostPort } = published;
     if (isTranslated(published)) {
       const object = redirection(published);
-      // UDP packets would otherwise follow the old conntrack entry for as long as the client keeps sending.
+      // Flush conntrack, or a UDP client would keep hitting its stale entry for as long as it keeps sending.
       const effects = protocol === "udp" ? [forgetFlows(published)] : noEffects;
       wanted.push({ object, effects, effectsWhenGone: effects });
     }
-    // If a port is published on several addresses, the set still has it once.
+    // A port published on several addresses needs only one set element.
     const member = `${protocol} ${hostPort}`;
     if (reserved.has(member)) continue;
     reserved.add(member);
@@ -54,7 +54,7 @@ function portsOf(translated: readonly PublishedPort[]): Wanted[] {
   return wanted;
 }
 
-/** Returns the element that keeps sandboxes of internal networks from a published port's proxy. */
+/** Returns the set element that blocks internal networks from reaching a published port's proxy. */
 export function reservedPort({
   protocol,
   hostPort,
@@ -79,9 +79,9 @@ function redirection({ protocol, hostAddress, hostPort, target, port }: Publishe
 }
 
 /**
- * Returns the element that sends connections from the network's own sandboxes to the proxy. NAT cannot redirect them if
- * the sandboxes may not talk to each other: with br_netfilter, the redirected packet stays on the bridge, which does not
- * forward it between isolated ports. The proxy does not support SCTP.
+ * Sends connections from the network's own sandboxes to the userland proxy. DNAT doesn't work when ICC is
+ * disabled: with br_netfilter the packet stays on the bridge, which won't forward between isolated ports. The
+ * proxy doesn't support SCTP.
  */
 function proxiedPort(bridge: string, port: PublishedPort): Wanted[] {
   if (port.protocol === "sctp" || !isTranslated(port)) return [];
@@ -122,10 +122,7 @@ export function localRoutes(bridge: string): KernelObject {
   };
 }
 
-/**
- * Returns the elements that open a port at the sandbox's own address: for everybody on a routed network, otherwise for
- * trusted interfaces.
- */
+/** Opens a port on the sandbox's address: to everyone in routed mode, otherwise to trusted interfaces. */
 function directPort(
   { gatewayMode, trustedInterfaces }: HostRuleOptions,
   { address, protocol, port }: OpenPort,

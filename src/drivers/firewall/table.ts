@@ -3,89 +3,75 @@ import type { nftables } from "../../kernel/netlink/index.ts";
 import { filterChains, sandboxMarkChains } from "./filter.ts";
 import { natChains } from "./nat.ts";
 
-/**
- * The sets and maps of the host's table. Networks and ports add elements to them; the number of rules stays the same.
- */
+/** The host table's sets and maps. Networks and ports only add elements, so the rule count is fixed. */
 const tableSets = {
   /** Bridges of weft's networks. */
   ifs: { key: ["ifname"] },
-  /** Bridges whose sandboxes may talk to each other. Each element has the bridge twice: as input and as output. */
+  /** Bridges with inter-container communication enabled, as (input, output) interface pairs. */
   icc: { key: ["ifname", "ifname"] },
-  /** Bridges with a port to the underlay, so that other machines send to them too. */
+  /** Bridges with an underlay port, which also receive traffic from other machines. */
   uplinked: { key: ["ifname"] },
-  /** The same bridges, as in `icc`. Only the isolation of bridge ports filters packets that stay on such a bridge. */
+  /** Uplinked bridges as (input, output) pairs. Only port isolation filters traffic within them. */
   segment: { key: ["ifname", "ifname"] },
-  /** Bridges of internal networks. Only traffic within the network passes. */
+  /** Bridges of internal networks, which only allow traffic within the network. */
   internal: { key: ["ifname"] },
-  /** Subnets with a way out. */
+  /** Subnets with external connectivity. */
   pools4: { key: ["ipv4_addr"], interval: true },
   pools6: { key: ["ipv6_addr"], interval: true },
-  /** Subnets whose packets to the outside get the host's address. */
+  /** Subnets whose outbound traffic is masqueraded. */
   masq4: { key: ["ipv4_addr"], interval: true },
   masq6: { key: ["ipv6_addr"], interval: true },
-  /** Subnets whose packets to the outside get an address that the user chose. */
+  /** Subnets whose outbound traffic is SNATed to a user-specified address. */
   snat4: { key: ["ipv4_addr"], data: ["ipv4_addr"], interval: true },
   snat6: { key: ["ipv6_addr"], data: ["ipv6_addr"], interval: true },
   /**
-   * Each bridge with its subnets. If a published port leads a packet back to its own bridge, the packet gets the host's
-   * address. ICMP errors from a sandbox have to be about a connection of its own network.
+   * (bridge, subnet) pairs. Used to masquerade hairpin traffic to published ports, and to check that a
+   * sandbox's ICMP errors refer to a connection on its own network.
    */
   own4: { key: ["ifname", "ipv4_addr"], interval: true },
   own6: { key: ["ifname", "ipv6_addr"], interval: true },
-  /** Addresses of bridges. Only sandboxes of the same network may use them. */
+  /** Bridge addresses. A sandbox can only reach those of its own network. */
   bridges4: { key: ["ipv4_addr"] },
   bridges6: { key: ["ipv6_addr"] },
-  /** Ports that are open at the sandbox's own address, on networks with gateway mode routed. */
+  /** Ports opened directly on a sandbox's address, in `routed` gateway mode. */
   open4: { key: ["ipv4_addr", "inet_proto", "inet_service"] },
   open6: { key: ["ipv6_addr", "inet_proto", "inet_service"] },
-  /** Ports that are open at the sandbox's own address, but only for trusted interfaces. */
+  /** Ports opened directly on a sandbox's address for trusted interfaces only. */
   trusted4: { key: ["ifname", "ipv4_addr", "inet_proto", "inet_service"] },
   trusted6: { key: ["ifname", "ipv6_addr", "inet_proto", "inet_service"] },
-  /** Bridges and families with gateway mode nat-unprotected: all ports are open. */
+  /** (bridge, family) pairs in `nat-unprotected` gateway mode, where all ports are open. */
   unprotected: { key: ["ifname", "nf_proto"] },
-  /** Bridges and families with gateway mode routed: sandboxes answer pings. */
+  /** (bridge, family) pairs in `routed` gateway mode, where sandboxes can be pinged. */
   routed: { key: ["ifname", "nf_proto"] },
-  /**
-   * Bridges that were in use when weft turned forwarding on. weft does not forward for them, because their ports may be
-   * the host's own links to the outside.
-   */
+  /** Bridges already in use when weft enabled forwarding. Not forwarded for, as they may be uplinks. */
   guarded: { key: ["ifname"] },
-  /**
-   * Bridges that are not weft's and connect the host itself to its network. Only set beside a firewall that needs weft's
-   * accept rule.
-   */
+  /** Non-weft bridges that carry the host's uplink. Only set if another firewall needs our accept rule. */
   uplinks: { key: ["ifname"] },
-  /** Bridges of Docker 27 or older that no policy of Docker's protects. */
+  /** Docker bridges (Docker 27 and earlier) that aren't protected by Docker's forwarding policy. */
   dockers: { key: ["ifname"] },
-  /** Links and families from which the host forwarded packets before weft turned forwarding on for the whole host. */
+  /** (link, family) pairs that were already forwarding before weft enabled it globally. */
   routers: { key: ["ifname", "nf_proto"] },
-  /**
-   * What happens to forwarded packets that are not from or to weft's networks. They are dropped for the families for
-   * which weft turned forwarding on.
-   */
+  /** Verdict for forwarded traffic unrelated to weft: drop, in families where weft enabled forwarding. */
   foreign: { key: ["nf_proto"], data: "verdict" },
-  /** Ports published on one address of the host. */
+  /** Ports published on a specific host address. */
   ports4: { key: ["ipv4_addr", "inet_proto", "inet_service"], data: ["ipv4_addr", "inet_service"] },
   ports6: { key: ["ipv6_addr", "inet_proto", "inet_service"], data: ["ipv6_addr", "inet_service"] },
-  /** Ports published on all addresses of the host. */
+  /** Ports published on all host addresses. */
   any4: { key: ["inet_proto", "inet_service"], data: ["ipv4_addr", "inet_service"] },
   any6: { key: ["inet_proto", "inet_service"], data: ["ipv6_addr", "inet_service"] },
-  /**
-   * Host ports that sandboxes on a bridge reach through the proxy, because NAT does not work for them. The bridge
-   * driver adds them for networks without inter-container communication.
-   */
+  /** Host ports that a bridge's sandboxes reach via the userland proxy, because NAT needs ICC enabled. */
   proxied: { key: ["ifname", "inet_proto", "inet_service"] },
   /** Host ports that weft has reserved, on any address. */
   reserved: { key: ["inet_proto", "inet_service"] },
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
 
-/** The names of the address families in elements of type `nf_proto`. */
+/** The `nf_proto` name of each address family. */
 export const protocolOf = { 4: "ipv4", 6: "ipv6" } as const;
 
 /**
- * The host's nftables table. It isolates networks from each other and from other machines, redirects published ports,
- * and rewrites the source of packets to the outside. It is constant, and every bridge network wants it.
- * docs/internals/packet-path.md follows a packet through it.
+ * The host's main nftables table. It isolates networks from each other and from other machines, forwards
+ * published ports, and masquerades outbound traffic. Its rules are static and shared by all bridge networks.
+ * See docs/internals/packet-path.md for a walkthrough.
  */
 export const hostTable: NftTableObject = {
   kind: "nft-table",
@@ -99,9 +85,9 @@ export const hostTable: NftTableObject = {
 };
 
 /**
- * The host's nftables table of family bridge. It marks the packets of sandboxes: once a packet has left the bridge,
- * nothing else tells by which port it came. The table is constant. Only networks whose bridge has a port to the
- * underlay want it, because only their rules check the mark.
+ * A static bridge-family table that marks packets from sandboxes, since the ingress port is unknown once a
+ * packet leaves the bridge. Only networks with an underlay port need it, because only their rules check the
+ * mark.
  */
 export const sandboxTable: NftTableObject = {
   kind: "nft-table",
@@ -109,5 +95,5 @@ export const sandboxTable: NftTableObject = {
   definition: { family: "bridge", table: tableName, sets: {}, chains: sandboxMarkChains },
 };
 
-/** Returns an element of one of the sets of {@link hostTable}. */
+/** Builds a set element for {@link hostTable}. */
 export const element = elementOf(tableName, tableSets);

@@ -18,8 +18,8 @@ const { accept, drop, fib, goTo, masked, match, meta, payload, priorities, rules
   nftables;
 
 /**
- * The UDP port of the probes. Only root can bind a port below 1024, so a host's users can neither forge probes nor take the port. IANA has
- * not assigned it, and RPC programs choose theirs above 511.
+ * UDP port for path probes. It is privileged, so non-root users can't bind it or forge probes. It is also
+ * unassigned by IANA and below the range that Sun RPC services pick from (512 and up).
  */
 export const probePort = 300;
 
@@ -31,8 +31,9 @@ const toLink = match(meta("oifname"), "==", wireguardLink);
 const [source, destination] = [payload("ip saddr"), payload("ip daddr")];
 
 /**
- * Returns the table that keeps the nodes' `subnet` inside WireGuard, and WireGuard inside this subnet. So an address of the subnet proves
- * a node, and no node reaches another one's LAN. `nodes` is the part with the nodes' own addresses, and `own` is this node's.
+ * Returns the table that confines `subnet` to WireGuard, and WireGuard to `subnet`. A source address in the
+ * subnet therefore authenticates a node, and no node can reach another's LAN. `nodes` is the range of primary
+ * node addresses, and `own` is this node's.
  */
 export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): NftTableObject {
   const [fromSubnet, toSubnet] = [match(source, "==", subnet), match(destination, "==", subnet)];
@@ -44,15 +45,15 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
     "from-link": {
       rules: rules("inet", [
         [match(destination, "==", own), accept],
-        // The other addresses take only probes, because the guard of etcd knows only the nodes' own.
+        // Secondary addresses accept only probes, because the etcd rules cover only primary node addresses.
         [toSubnet, isLocal, match(payload("udp dport"), "==", probePort), accept],
         [isLocal, drop],
-        // A relay passes this on. Without a conntrack entry, the overlay's guard does not take it for a container's packet.
+        // Relayed traffic. Skip conntrack so that the overlay guard doesn't mistake it for container traffic.
         [toSubnet, notrack, accept],
         [drop],
       ]),
     },
-    // Containers may use the nodes' own addresses, and answer clients there.
+    // Containers may connect to primary node addresses and reply to clients at them.
     "from-elsewhere": {
       rules: rules("inet", [
         [fromSubnet, drop],
@@ -61,7 +62,7 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
         [drop],
       ]),
     },
-    // The routing mesh keeps a client's address, so such a packet may pass the host.
+    // Drop on input only: the routing mesh preserves client addresses, so these sources may be forwarded.
     input: filterChain("input", priorities.filter - 3, [
       [fromLink, accept],
       [fromSubnet, match(meta("iifname"), "!=", "lo"), drop],
@@ -70,10 +71,10 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
       [fromLink, toLink, setMeta("mark", withBits(meta("mark"), acceptMark))],
     ]),
     output: filterChain("output", priorities.filter, [
-      // A node may name an endpoint that leads into the tunnel again. Each round would make the packets larger and more.
+      // Prevent loops: a peer's endpoint could route back into the tunnel, amplifying traffic on every pass.
       [toLink, match(masked(meta("mark"), wireguardMark), "!=", 0), drop],
       [toLink, accept],
-      // Without the link, or with a VPN's routing rule, the default route would take the packets unencrypted.
+      // If the link is missing or a VPN rule overrides its route, these packets would leave unencrypted.
       [fromSubnet, toSubnet, match(meta("oifname"), "!=", "lo"), drop],
     ]),
   };
@@ -84,12 +85,12 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
   };
 }
 
-/** Returns the element which tells {@link wireguardGuard} that a bridge leads to other machines, and not to containers. */
+/** Marks a bridge as an uplink, rather than a container bridge, for {@link wireguardGuard}. */
 export function closedUplink(bridge: string): KernelObject {
   return elementOf(wireguardTableName, sets)("uplinks", [bridge]);
 }
 
-/** The objects by which a host passes packets from one node to another. */
+/** The kernel objects that let this host relay packets between other nodes. */
 export const relayObjects: readonly KernelObject[] = [
   hostTable,
   element("routers", [wireguardLink, "ipv4"]),

@@ -3,18 +3,16 @@ import type { IpvlanSpec } from "../../kernel/index.ts";
 import type { DriverNetwork } from "../contract.ts";
 import { type EndpointKind, ParentDriver } from "../parent/index.ts";
 
-/**
- * The options that only ipvlan networks have. The names are Docker's:
- * https://docs.docker.com/engine/network/drivers/ipvlan/#options
- */
+/** Same option names as Docker: https://docs.docker.com/engine/network/drivers/ipvlan/#options */
 const ipvlanOption = { mode: "ipvlan_mode", flag: "ipvlan_flag" } as const;
 
 const modes = ["l2", "l3", "l3s"] as const;
 const flags = ["bridge", "private", "vepa"] as const;
 
 /**
- * The ipvlan driver. Each endpoint is a link with its own IP addresses and its parent's MAC address. In mode l2 it is
- * on the parent's physical segment. In modes l3 and l3s the parent routes, also between the network's subnets.
+ * The ipvlan driver. Each endpoint has its own IP addresses but shares the parent's MAC. In l2 mode it sits
+ * on the parent's physical segment. In l3 and l3s modes the parent routes its traffic, including between the
+ * network's subnets.
  */
 export class IpvlanDriver extends ParentDriver {
   readonly name = "ipvlan";
@@ -30,7 +28,7 @@ export class IpvlanDriver extends ParentDriver {
   }
 }
 
-/** Returns `text` if it is one of `words`, or the first word if `text` is absent or empty. Throws INVALID_OPTION. */
+/** Parses an enum option, defaulting to the first of `words`. Throws INVALID_OPTION. */
 function choice<const Words extends readonly string[]>(
   words: Words,
   text: string | undefined,

@@ -3,10 +3,7 @@ import type { MacvlanSpec } from "../../kernel/index.ts";
 import type { DriverNetwork } from "../contract.ts";
 import { type EndpointKind, ParentDriver } from "../parent/index.ts";
 
-/**
- * The option that only macvlan networks have. The name is Docker's:
- * https://docs.docker.com/engine/network/drivers/macvlan/#options
- */
+/** Same option name as Docker: https://docs.docker.com/engine/network/drivers/macvlan/#options */
 const macvlanOption = { mode: "macvlan_mode" } as const;
 
 const modes = ["bridge", "private", "vepa", "passthru"] as const;
@@ -22,7 +19,7 @@ export class MacvlanDriver extends ParentDriver {
   protected endpointKind({ options }: Pick<DriverNetwork, "options">): EndpointKind {
     const mode = modeOf(options[macvlanOption.mode] ?? "");
     const spec = (parent: string): MacvlanSpec => ({ type: "macvlan", parent, mode });
-    // In mode passthru the sandbox has the parent's MAC address and gets all frames that arrive there.
+    // In passthru mode, the sandbox takes the parent's MAC address and receives all of its frames.
     if (mode === "passthru") return { use: "macvlan passthru", spec, ownMac: false, onWire: true, limit: 1 };
     return { use: "macvlan", spec, ownMac: true, onWire: true };
   }

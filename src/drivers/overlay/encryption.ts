@@ -7,32 +7,32 @@ import { tunnelPorts } from "../firewall/overlay-guard.ts";
 export interface EncryptingHost {
   readonly vtep: IpAddress;
   /**
-   * A text that the host replaces when it has deleted or lost IPsec states. A later one sorts after all former ones. So no two states ever have the same SPI:
-   * a new state counts its packets from 1 again, and the other host would drop them as replayed.
+   * Changes whenever the host deletes or loses its IPsec states; newer epochs sort later. This keeps SPIs
+   * from being reused: a new state restarts its sequence numbers at 1, so the peer would drop its packets as
+   * replays.
    */
   readonly epoch: string;
 }
 
-/** What this host needs to exchange encrypted packets with others. */
+/** This host's IPsec configuration for encrypted overlay networks. */
 export interface Encryption {
   readonly own: EncryptingHost;
   /** The cluster's data path port. */
   readonly port: number;
-  /** The secrets of the cluster in base64, the one to encrypt with first. */
+  /** The cluster's base64-encoded secrets. The first is used for sending. */
   readonly secrets: readonly string[];
   readonly peers: readonly EncryptingHost[];
 }
 
-/** Length of a key of AES-256 with its salt of 4 bytes (RFC 4106 §8.1), and of the number for the SPI after it. */
+/** Sizes of the derived AES-256 key with its 4-byte salt (RFC 4106 §8.1), and of the SPI. */
 const keyBytes = 32 + 4;
 const spiBytes = 4;
-/** SPIs below are reserved (RFC 4303 §2.1). */
+/** SPIs below 256 are reserved (RFC 4303 §2.1). */
 const firstSpi = 256;
 
 /**
- * Returns the objects by which this host and each peer encrypt the packets of overlay networks to each other. There is an
- * IPsec state for each direction and secret, so that packets of both arrive while the secrets change. The policy sends with
- * the first secret.
+ * Plans the IPsec states and policies for each peer. There is an inbound state per secret, so no packets are
+ * lost during key rotation. Outbound traffic uses the first secret.
  */
 export function planEncryption({ own, port, secrets, peers }: Encryption): readonly KernelObject[] {
   const [sending] = secrets;
@@ -64,7 +64,7 @@ export function planEncryption({ own, port, secrets, peers }: Encryption): reado
   });
 }
 
-/** Derives a state's key and SPI from a secret of the cluster, by HKDF (RFC 5869). Both hosts derive the same. */
+/** Derives a key and SPI from a cluster secret with HKDF (RFC 5869). Both ends get the same result. */
 function derived(secret: string, from: EncryptingHost, to: EncryptingHost) {
   const info = Buffer.concat([
     Buffer.from(`weft esp ${from.epoch} ${to.epoch} `),

@@ -8,55 +8,55 @@ import type { TunnelEnds } from "../firewall/overlay-guard.ts";
 import type { Encryption } from "./encryption.ts";
 import type { Wireguard } from "./wireguard.ts";
 
-/** What this host is in its cluster. */
+/** This host's overlay identity and settings. */
 const OverlayNode = recordOf({
-  /** The address of this host's end of all tunnels (VTEP). The other hosts have addresses of the same family. */
+  /** This host's tunnel endpoint (VTEP) address. All hosts use the same address family. */
   vtep: AddressText,
-  /** The cluster's data path port, from which the UDP ports of the tunnels on all hosts follow. */
+  /** The cluster's data path port, from which the tunnel UDP ports are derived. */
   port: z.number(),
-  /** The number of this host in the cluster, 1 to 65535. */
+  /** This host's node number, 1 to 65535. */
   number: z.number(),
-  /** The MTU between the hosts, in bytes. */
+  /** The underlay MTU between hosts. */
   mtu: z.number(),
 });
 export type OverlayNode = z.infer<typeof OverlayNode>;
 
-/** The facts about the cluster that the overlay driver needs, and the controller for the cluster's other networks. */
+/** Cluster state used by the overlay driver, and by the controller for other cluster-wide networks. */
 export interface OverlayFacts {
-  /** Returns what this host is now. Throws a WeftError if it is in no cluster; then it has no overlay network either. */
+  /** Returns this host's current overlay settings. Throws a WeftError if it isn't in a cluster. */
   node(): OverlayNode;
-  /** Returns the ends of the tunnels on all hosts now. Undefined if this host is in no cluster. */
+  /** Returns the current VTEPs of all hosts, or undefined if this host isn't in a cluster. */
   tunnelEnds(): TunnelEnds | undefined;
-  /** Returns what this host needs for encrypted networks now. Undefined if it is on none. */
+  /** Returns the current IPsec configuration, or undefined if this host has no encrypted networks. */
   encryption(): Encryption | undefined;
-  /** Returns this host's WireGuard link as it should be now. Undefined unless its cluster uses WireGuard. */
+  /** Returns the desired WireGuard configuration, or undefined if the cluster doesn't use WireGuard. */
   wireguard(): Wireguard | undefined;
   /**
-   * Called before an endpoint joins. Returns this host's own addresses in the network, one for each of its subnets. No other
-   * host has them. When it resolves, this host has heard of the network's endpoints on other hosts.
+   * Called before an endpoint joins. Returns this host's unique addresses on the network, one per subnet.
+   * Resolves once the network's remote endpoints have been received.
    */
   joinNetwork(network: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]>;
-  /** Like {@link joinNetwork}, for a network of another driver. The host needs no address there. */
+  /** Like {@link joinNetwork}, but for other drivers' networks, where the host needs no address. */
   hearOf(network: Id, endpoint: Id): Promise<void>;
-  /** Returns why this host lacks the cluster's network with this name or id. Undefined if the cluster has no such network. */
+  /** Returns why a cluster network (by name or ID) is missing here, or undefined if it doesn't exist. */
   whyAbsent(network: string): unknown;
-  /** Called after an endpoint has left, or could not join. */
+  /** Called after an endpoint leaves or fails to join. */
   leaveNetwork(network: DriverNetwork, endpoint: Id): void;
 }
 
-/** The facts that an overlay network's plans rely on. They are kept in the network's record. */
+/** The host facts that an overlay network's plans depend on, stored in the network record. */
 const OverlayAnswer = recordOf({
   ...BridgeAnswer.unwrap().shape,
   node: OverlayNode,
 });
 export type OverlayAnswer = z.infer<typeof OverlayAnswer>;
 
-/** Returns the answer that the driver gave when it created the network. */
+/** Returns an overlay network's stored driver state. */
 export const overlayAnswerOf = answerReader(OverlayAnswer);
 
 /**
- * Returns an id for a host's own address in a network, as if it were an endpoint. It is the same after a restart, and it
- * does not meet the random ids of endpoints.
+ * Returns a pseudo endpoint ID for a host's address on a network. It is stable across restarts and won't
+ * collide with the random IDs of real endpoints.
  */
 export function hostEndpointId(network: Id, number: number): Id {
   return `${network.slice(0, -4)}${number.toString(16).padStart(4, "0")}` as Id; // still 64 hexadecimal digits

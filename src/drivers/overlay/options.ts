@@ -5,21 +5,21 @@ import { probeVni } from "../firewall/overlay-guard.ts";
 import { booleanOption, mtuOption, refuseUnknownOptions } from "../options.ts";
 import type { OverlayNode } from "./facts.ts";
 
-/** The options that only overlay networks have. Docker has all but `lan`, under the same names. */
+/** Overlay-specific options. All except `lan` have the same names in Docker. */
 const ownOption = {
-  /** The network's VNI. The cluster's manager chooses it. */
+  /** The network's VNI, allocated by the cluster manager. */
   vni: "com.docker.network.driver.overlay.vxlanid_list",
   encrypted: "encrypted",
   lan: "lan",
 } as const;
 
 /**
- * The names of the options of an overlay network. Those of a bridge network are missing that suit only one host, such as
- * an address of the host, or for which the outside would have to know on which host a sandbox is.
+ * Overlay network option names. Excludes bridge options that are specific to one host, such as a host
+ * address, or that would require external clients to know which host a sandbox runs on.
  */
 export const overlayOption = {
   ...ownOption,
-  /** The MTU between the hosts. As in Docker, the sandboxes get less, because each packet travels in another one. */
+  /** The underlay MTU. As in Docker, sandboxes get this value minus the encapsulation overhead. */
   mtu: bridgeOption.mtu,
   icc: bridgeOption.icc,
   hostBindingIpv4: bridgeOption.hostBindingIpv4,
@@ -27,10 +27,10 @@ export const overlayOption = {
   allowOverlap: bridgeOption.allowOverlap,
 } as const;
 
-/** What the options of an overlay network have to fit: the address and the MTU of a host. */
+/** The host address and MTU that overlay options are validated against. */
 type Underlay = Pick<OverlayNode, "vtep" | "mtu">;
 
-/** Checks the options of an overlay network between hosts like `node`. Throws UNKNOWN_OPTION and INVALID_OPTION. */
+/** Validates overlay options against `node`'s underlay. Throws UNKNOWN_OPTION or INVALID_OPTION. */
 export function checkOverlayOptions(
   network: Pick<DriverNetwork, "options" | "ipv4" | "ipv6" | "internal">,
   node: Underlay,
@@ -47,22 +47,25 @@ export function checkOverlayOptions(
   parseBridgeOptions({ ...network, options: asBridgeOptions(network, node) });
 }
 
-/** Whether the packets between the hosts are encrypted. Throws INVALID_OPTION. */
+/** Whether traffic between hosts is encrypted. Throws INVALID_OPTION. */
 export function isEncrypted({ options }: Pick<DriverNetwork, "options">): boolean {
   return booleanOption(options, overlayOption.encrypted, false);
 }
 
-/** Whether broadcasts, multicasts and frames to unknown addresses reach the other hosts. Throws INVALID_OPTION. */
+/** Whether broadcast, multicast and unknown unicast frames reach other hosts. Throws INVALID_OPTION. */
 export function isLan({ options }: Pick<DriverNetwork, "options">): boolean {
   return booleanOption(options, overlayOption.lan, false);
 }
 
-/** Whether the sandboxes may talk only to hosts and to published ports, not to each other. Throws INVALID_OPTION. */
+/** Whether ICC is off, so sandboxes can reach only hosts and published ports. Throws INVALID_OPTION. */
 export function isClosed({ options }: Pick<DriverNetwork, "options">): boolean {
   return !booleanOption(options, overlayOption.icc, true);
 }
 
-/** Returns the network's VXLAN identifier. 0 belongs to the links that hold the tunnels' ports, and the last to probes. Throws INVALID_OPTION. */
+/**
+ * Returns the network's VNI. 0 is reserved for the links that keep the tunnel ports bound, and the highest
+ * VNI for probes. Throws INVALID_OPTION.
+ */
 export function vniOf(options: DriverOptions): number {
   const text = options[overlayOption.vni] ?? "";
   const vni = /^[0-9]{1,8}$/.test(text) ? Number(text) : -1;
@@ -73,31 +76,31 @@ export function vniOf(options: DriverOptions): number {
   );
 }
 
-/** The size of the headers around each packet, after the IP header: UDP, VXLAN and the packet's own Ethernet header. */
+/** VXLAN overhead after the outer IP header: the UDP, VXLAN and inner Ethernet headers. */
 const vxlanBytes = 8 + 8 + 14;
 
 /**
- * What ESP adds to a packet in transport mode with AES-GCM (RFC 4303 §2, RFC 4106): SPI, sequence number and IV before the
- * data, the length of the padding and the next header after it, and the check value.
+ * ESP overhead in transport mode with AES-GCM (RFC 4303 §2, RFC 4106): a header (SPI, sequence number, IV), a
+ * trailer (pad length, next header), and the integrity check value.
  */
 const espBytes = { before: 8 + 8, after: 2, check: 16 } as const;
 
-/** Returns the size of the largest UDP packet whose ESP packet is not larger than `bytes`. ESP fills up to 4 bytes. */
+/** Returns the largest UDP packet that fits in an ESP packet of `bytes`, given 4-byte padding. */
 function withoutEsp(bytes: number): number {
   const filled = bytes - espBytes.before - espBytes.check;
   return filled - (filled % 4) - espBytes.after;
 }
 
 /**
- * Returns the network's MTU in bytes. It never falls below the least one for the network's kind of addresses. The way between
- * the hosts may have become too narrow even for that: see {@link checkOverlayMtu}.
+ * Returns the network's MTU, clamped to the minimum for its IP version even if the underlay can't carry that.
+ * See {@link checkOverlayMtu}.
  */
 export function overlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underlay): number {
   const { fitting, least } = sizesOf(network, node);
   return Math.max(fitting, least);
 }
 
-/** Returns why the MTU between the hosts is too small for the network, or undefined if it is large enough. */
+/** Returns an error message if the underlay MTU is too small for the network. */
 export function mtuProblem(
   network: Pick<DriverNetwork, "options" | "ipv6">,
   node: Underlay,
@@ -116,7 +119,7 @@ export function checkOverlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">
   if (problem !== undefined) throw new WeftError("INVALID_OPTION", problem);
 }
 
-/** Returns the MTU between the hosts, what of it is left for the network's packets, and what they need. All in bytes. */
+/** Returns the underlay MTU, the MTU left after encapsulation, and the network's minimum MTU. */
 function sizesOf(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underlay) {
   const { options, ipv6 } = network;
   const between = Math.min(mtuOption(options, overlayOption.mtu, ipv6) ?? node.mtu, node.mtu);
@@ -125,12 +128,12 @@ function sizesOf(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underla
   return { between, fitting, least: ipv6 ? leastMtu.ipv6 : leastMtu.ipv4 };
 }
 
-/** Returns the options of the bridge network that an overlay network is on this host. Throws INVALID_OPTION. */
+/** Translates overlay options into options for the network's local bridge. Throws INVALID_OPTION. */
 export function asBridgeOptions(
   network: Pick<DriverNetwork, "options" | "ipv6">,
   node: Underlay,
 ): DriverOptions {
-  // The bridge's own way to keep sandboxes apart ends at this host.
+  // Drop the ICC option too, because bridge port isolation doesn't extend across hosts.
   const own: readonly string[] = [...Object.values(ownOption), overlayOption.icc];
   const shared = Object.entries(network.options).filter(([name]) => !own.includes(name));
   return { ...Object.fromEntries(shared), [bridgeOption.mtu]: String(overlayMtu(network, node)) };

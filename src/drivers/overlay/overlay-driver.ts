@@ -46,11 +46,12 @@ import { planPortHolders } from "./port-holders.ts";
 import { planWireguard } from "./wireguard.ts";
 
 /**
- * The overlay driver. An overlay network is a bridge network that spans hosts: on each host, a bridge with a VXLAN link
- * as one more port. The host's own address in the network is the gateway of its sandboxes.
+ * The overlay driver. An overlay is a bridge network that spans hosts: each host has a bridge with a VXLAN
+ * link attached, and the host's address on the network is its sandboxes' gateway.
  *
- * A host has a record of every overlay network of its cluster, but needs the bridge only for endpoints of its own. So
- * the endpoints want the network's part of the host, and it is there from the first endpoint to the last.
+ * Every host has a record of every overlay network, but needs the bridge only for local endpoints. The bridge
+ * and tunnel are therefore part of each endpoint's plan, so they are created with the first endpoint and
+ * removed with the last.
  */
 export class OverlayDriver extends NativeDriver {
   readonly name = "overlay";
@@ -88,7 +89,7 @@ export class OverlayDriver extends NativeDriver {
   readonly #bridge: BridgeDriver;
   readonly #host: BridgeFacts;
   readonly #facts: OverlayFacts;
-  /** The networks' parts of this host, by network and by this host's addresses in it. */
+  /** Cached bridge and tunnel plans, keyed by network and then by this host's addresses on it. */
   readonly #hostParts = new WeakMap<DriverNetwork, Map<string, readonly Wanted[]>>();
 
   constructor(host: BridgeFacts, facts: OverlayFacts) {
@@ -100,10 +101,10 @@ export class OverlayDriver extends NativeDriver {
 
   checkNetwork(network: Pick<DriverNetwork, "options" | "ipv4" | "ipv6" | "internal">): AddressingNeeds {
     checkOverlayOptions(network, this.#facts.node());
-    return { skipGateway: [4, 6] }; // each host has an address of its own
+    return { skipGateway: [4, 6] }; // each host is its own gateway
   }
 
-  /** Throws FEATURE_MISSING, and the errors of {@link BridgeDriver.createNetwork}. */
+  /** Throws FEATURE_MISSING or any {@link BridgeDriver.createNetwork} error. */
   override async createNetwork(
     network: Omit<DriverNetwork, "answer">,
     others: readonly DriverNetwork[],
@@ -117,7 +118,7 @@ export class OverlayDriver extends NativeDriver {
     return { ...answer, mac: nodeMac(node.number), node };
   }
 
-  /** This node's facts may change, and until the network is on this host, so may the way in which the host forwards. */
+  /** Refreshes the node info, and also the host's forwarding settings until the bridge is created. */
   refreshAnswer(network: DriverNetwork): OverlayAnswer | undefined {
     const former = overlayAnswerOf(network);
     const node = this.#facts.node();
@@ -136,8 +137,8 @@ export class OverlayDriver extends NativeDriver {
   }
 
   /**
-   * Other machines remember which MAC address an IP address has. The next endpoint with the same IP address also gets the
-   * same MAC address, so they reach it at once. Throws INVALID_MAC.
+   * Derives the MAC from the IP address, so that neighbor caches stay valid when another endpoint reuses the
+   * IP. Throws INVALID_MAC.
    */
   override async createEndpoint(
     network: DriverNetwork,
@@ -149,7 +150,7 @@ export class OverlayDriver extends NativeDriver {
     return { macAddress: isIpv4(first) ? macFromIpv4(first) : macFromIpv6(first) };
   }
 
-  /** Throws POOL_OVERLAP if this is the first endpoint on this host, and the network would hide one of its subnets. */
+  /** For the first local endpoint, throws POOL_OVERLAP if the network would shadow a host subnet. */
   override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinAnswer> {
     const hostAddresses = await this.#joinHost(network, endpoint.id);
     return { ...(await this.#bridge.join(bridged(network, hostAddresses), endpoint)), hostAddresses };
@@ -183,7 +184,7 @@ export class OverlayDriver extends NativeDriver {
     ];
   }
 
-  /** Every node has the guard and holds the ports. It has keys only while it is on an encrypted network. */
+  /** All nodes install the guard and reserve the tunnel ports. Only encrypted networks need keys. */
   #planHost(part: HostPart): readonly Wanted[] {
     if (part === "encryption") {
       const encryption = this.#facts.encryption();
@@ -200,7 +201,7 @@ export class OverlayDriver extends NativeDriver {
     return objects.map((object) => ({ object }));
   }
 
-  /** Returns this host's own addresses in a network. `user` is the id of the endpoint that needs them, or the network's id. */
+  /** Returns this host's addresses on a network. `user` is the endpoint or network ID that needs them. */
   async #joinHost(network: DriverNetwork, user: Id): Promise<readonly InterfaceAddress[]> {
     const hostAddresses = await this.#facts.joinNetwork(network, user);
     const { bridge } = overlayAnswerOf(network);
@@ -210,8 +211,8 @@ export class OverlayDriver extends NativeDriver {
   }
 
   /**
-   * Returns the answer with the host's forwarding as it is now. Early at a boot, the host may not forward yet, nor have
-   * heard a router advertisement. So what was true when the network was created stays true.
+   * Merges in the host's current forwarding settings. Previously recorded settings are kept, because early in
+   * boot the host may not have enabled forwarding or received a router advertisement yet.
    */
   #withForwardingNow(network: DriverNetwork, former: OverlayAnswer): OverlayAnswer {
     const { forwardingLinks: _links, forcedLinks: _forced, ...rest } = former;
@@ -226,7 +227,7 @@ export class OverlayDriver extends NativeDriver {
     };
   }
 
-  /** Returns the objects that all endpoints of the network on this host need. They are computed only once. */
+  /** Returns the bridge and tunnel objects shared by the network's local endpoints. Memoized. */
   #hostPart(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[] {
     const parts = this.#hostParts.get(network) ?? new Map<string, readonly Wanted[]>();
     this.#hostParts.set(network, parts);
@@ -240,7 +241,7 @@ export class OverlayDriver extends NativeDriver {
   }
 }
 
-/** The other hosts would ignore an endpoint with a MAC address that weft gives to a host or to another endpoint. */
+/** Rejects a MAC reserved for a node or another endpoint, since other hosts would ignore it. */
 function refuseReservedMac(mac: MacAddress, { pools }: DriverNetwork, own: IpAddress | undefined): void {
   const origin = ipv4FromMac(mac);
   const isOthers = origin !== undefined && origin !== own && pools.some(({ pool }) => contains(pool, origin));

@@ -26,8 +26,8 @@ export function tunnelName(network: Id): string {
 }
 
 /**
- * Returns the bridge network that an overlay network is on this host. Its gateways are this host's own addresses in the
- * network. Throws INVALID_OPTION if the MTU between the hosts is too small for the network.
+ * Returns the local bridge network that backs an overlay, with this host's addresses as its gateways. Throws
+ * INVALID_OPTION if the MTU is invalid.
  */
 export function asBridgeNetwork<N extends Omit<DriverNetwork, "answer">>(
   network: N,
@@ -44,10 +44,7 @@ export function asBridgeNetwork<N extends Omit<DriverNetwork, "answer">>(
   };
 }
 
-/**
- * Returns the objects that connect the network's bridge with the other hosts, and those that keep strangers out. The other
- * hosts hear of this host's own addresses in the network.
- */
+/** Plans a network's VXLAN tunnel and firewall rules, and announces this host's addresses on it. */
 export function planTunnel(
   network: DriverNetwork,
   hostAddresses: readonly InterfaceAddress[],
@@ -94,8 +91,8 @@ export function planTunnel(
 }
 
 /**
- * Returns the objects for an endpoint on another host. Nothing is learned from packets: the bridge leads the endpoint's
- * MAC address to the tunnel, the tunnel leads it to the other host, and this host answers ARP and neighbour discovery.
+ * Plans the static entries for a remote endpoint, since MAC learning is off. The bridge FDB points its MAC at
+ * the tunnel, the tunnel FDB points it at the remote host, and ARP and NDP are answered locally.
  */
 export function planRemote(
   network: DriverNetwork,
@@ -115,7 +112,7 @@ export function planRemote(
   return objects.map((object) => ({ object }));
 }
 
-/** A host without a container gets floods too, if it has the network for the routing mesh: it has to answer ARP and neighbour discovery. */
+/** Also floods to hosts that joined only for the routing mesh, since they must answer ARP and NDP. */
 function planFlooding(link: string, mac: MacAddress, vtep: IpAddress): readonly KernelObject[] {
   return [
     unicastAddress(link, mac),

@@ -1,12 +1,13 @@
 import { hostNetns, type KernelObject } from "../../kernel/index.ts";
 import { type TunnelEnds, tunnelPorts } from "../firewall/overlay-guard.ts";
 
-/** No network has this VNI. */
+/** Never assigned to a network. */
 const unusedVni = 0;
 
 /**
- * Returns a VXLAN link without a network for each port of the tunnels. While a host has no tunnel, any user could bind a port, and
- * no tunnel could come up. The kernel keeps these links' sockets while the daemon is down, and shares them with the networks' tunnels.
+ * Reserves each tunnel port with a placeholder VXLAN link. Otherwise any user could bind the port while the
+ * host has no tunnels and prevent them from coming up. The kernel keeps these sockets open while the daemon
+ * is down and shares them with the real tunnels.
  */
 export function planPortHolders({ port, own }: TunnelEnds): readonly KernelObject[] {
   return Object.values(tunnelPorts(port)).flatMap((held: number): readonly KernelObject[] => {

@@ -1,7 +1,9 @@
-// A cluster with WireGuard has a subnet of /16, in 16 blocks of /20. A node has its number in each block that it uses.
+// A WireGuard cluster uses a /16 subnet split into 16 /20 blocks. A node's address in each block is the
+// block's base plus its node number.
 //
-// WireGuard takes packets from one address from one peer only. So a node's own address, in the first block, can use only one way to a
-// peer at a time: the direct one, or one relay. Each other block always uses the same way. So the nodes can probe all ways at all times.
+// WireGuard maps each address to exactly one peer, so a node's primary address (in the first block) can use
+// only one path at a time: direct or through one relay. Each of the other blocks is pinned to a single path,
+// which lets nodes probe all paths continuously.
 
 import type { KeyObject } from "node:crypto";
 import {
@@ -17,47 +19,47 @@ import { closedUplink, relayObjects, wireguardGuard } from "../firewall/wireguar
 
 const blockLength = 20;
 const blockSize = 2 ** (32 - blockLength);
-/** The highest number of a node. The last block ends with the subnet's broadcast address. */
+/** The highest node number. The last address of the last block is the subnet's broadcast address. */
 export const mostWireguardNodes = blockSize - 2;
 
-/** The block of the addresses that gossip, tunnels and etcd use. */
+/** The block of primary node addresses, used by gossip, tunnels and etcd. */
 export const nodeBlock = 0;
-/** The block for the probes of the direct way. */
+/** The address block used to probe the direct path. */
 const directBlock = 1;
-/** The other blocks. Each relay needs one. */
+/** The remaining address blocks, one per relay. */
 export const relayBlocks: readonly number[] = Array.from({ length: 14 }, (_, index) => 2 + index);
 
-/** A way between two nodes: {@link directWay}, or the number of the relay. */
+/** A path between two nodes: {@link directWay}, or a relay's node number. */
 export type Way = number;
-/** No node has this number. */
+/** 0 is never a valid node number. */
 export const directWay: Way = 0;
 
-/** A node that passes on the packets of others. */
+/** A node that relays traffic between other nodes. */
 export interface Relay {
   readonly number: number;
   /** One of {@link relayBlocks}. */
   readonly block: number;
 }
 
-/** Returns the ways that a node probes, each with its block. */
+/** Maps each path that this node probes to its address block. */
 export function probeBlocks({ number: own, relays }: Wireguard): ReadonlyMap<Way, number> {
   const others = relays.filter(({ number }) => number !== own);
   return new Map([[directWay, directBlock], ...others.map(({ number, block }) => [number, block] as const)]);
 }
 
-/** Returns the address in a block of the node with this number. */
+/** Returns a node's address within a block. */
 export function tunnelAddress(subnet: Prefix, block: number, node: number): IpAddress {
   return addToAddress(firstAddress(subnet), block * blockSize + node);
 }
 
-/** Another node. */
+/** A WireGuard peer. */
 interface WireguardNode extends Pick<WireguardPeerObject, "publicKey" | "search"> {
   readonly number: number;
-  /** The way of the packets between this host and the node. */
+  /** The path currently used to reach this peer. */
   readonly way: Way;
 }
 
-/** What a node's WireGuard link follows from. */
+/** The desired configuration of a node's WireGuard link. */
 export interface Wireguard {
   readonly subnet: Prefix;
   /** This node's number, its UDP port, and its keys. */
@@ -65,18 +67,18 @@ export interface Wireguard {
   readonly port: number;
   readonly publicKey: string;
   readonly privateKey: KeyObject;
-  /** Of the link, in bytes. */
+  /** MTU of the WireGuard link. */
   readonly mtu: number;
-  /** The host's bridges to its LANs. */
+  /** Bridges that connect the host to its LANs. */
   readonly uplinkBridges: readonly string[];
-  /** This node may be among them. */
+  /** The cluster's relays, possibly including this node. */
   readonly relays: readonly Relay[];
   readonly peers: readonly WireguardNode[];
 }
 
 const onLink = { netns: hostNetns, link: wireguardLink } as const;
 
-/** Returns the objects by which this host reaches the other nodes. */
+/** Plans the WireGuard link with its addresses, peers and firewall rules. */
 export function planWireguard(wireguard: Wireguard): readonly KernelObject[] {
   const { subnet, number, port, publicKey, privateKey, mtu, uplinkBridges, relays, peers } = wireguard;
   const own = tunnelAddress(subnet, nodeBlock, number);
@@ -86,7 +88,8 @@ export function planWireguard(wireguard: Wireguard): readonly KernelObject[] {
   return [
     { kind: "link", netns: hostNetns, name: wireguardLink, spec: { type: "wireguard" }, mtu },
     { kind: "wireguard-device", ...onLink, port, publicKey, privateKey },
-    // The link sets this when it comes up (wg_open() in drivers/net/wireguard/device.c). weft wants it too, so that it restores the former value.
+    // WireGuard sets this when the link comes up (wg_open() in drivers/net/wireguard/device.c). Include it in
+    // the plan so that the original value is restored later.
     { kind: "sysctl", netns: hostNetns, key: "net/ipv4/conf/all/send_redirects", value: "0" },
     ...[interfaceAddress(own, 16), ...forProbes].map(
       (address) => ({ kind: "address", ...onLink, address }) as const,
@@ -113,7 +116,7 @@ function planPeer(
     { kind: "wireguard-peer", ...onLink, publicKey, search },
     route(nodeBlock, 32, relay?.publicKey ?? publicKey),
     route(directBlock, 32, publicKey),
-    // A relay gets all probes of its block, and hands each to its node.
+    // Route a relay's whole probe block to that relay, which forwards each probe to its target node.
     ...relays.filter((one) => one.number === number).map(({ block }) => route(block, blockLength, publicKey)),
     ...relays.filter((one) => one.number === own).map(({ block }) => route(block, 32, publicKey)),
   ];

@@ -13,20 +13,20 @@ import {
 import { refuseParentInUse } from "./parent-checks.ts";
 import { refuseUnusableReplacement } from "./refresh-parent.ts";
 
-/** How error messages call the value of the option `parent`. */
+/** How error messages refer to the `parent` option. */
 const what = "parent interface";
 
 /**
- * Finds the link that a network will be built on. An existing link is used as it is. If the link does not exist and has
- * a name like `eth0.10`, the answer is a VLAN sub-interface for weft to create. Throws INVALID_OPTION, PARENT_MISSING,
- * PARENT_DOWN, PARENT_IN_USE and FEATURE_MISSING.
+ * Resolves a network's parent interface. An existing link is used as is. A missing link with a name like
+ * `eth0.10` becomes a VLAN subinterface for weft to create. Throws INVALID_OPTION, PARENT_MISSING,
+ * PARENT_DOWN, PARENT_IN_USE or FEATURE_MISSING.
  */
 export function findParent(request: ParentRequest, facts: ParentFacts): ParentAnswer {
   const { driver, parent, use } = request;
   checkInterfaceName(parent, what);
   const link = facts.link(parent);
   if (link !== undefined) refuseLoopback(link, driver);
-  // A VLAN sub-interface that weft created, or will create, for another network with the same parent.
+  // Reuse a VLAN subinterface that weft has created, or is about to create, for another network.
   const shared = facts
     .users()
     .map((user) => user.parent)
@@ -53,8 +53,8 @@ export function findParent(request: ParentRequest, facts: ParentFacts): ParentAn
 }
 
 /**
- * Returns the link for a network without a parent. Its name is Docker's: see getDummyName in moby's macvlan_setup.go
- * and ipvlan_setup.go (daemon/libnetwork/drivers). Throws FEATURE_MISSING.
+ * Returns a dummy parent for a network that has none, named as in Docker (getDummyName in macvlan_setup.go
+ * and ipvlan_setup.go, under moby's daemon/libnetwork/drivers). Throws FEATURE_MISSING.
  */
 export function dummyParent(
   prefix: "dm" | "di",
@@ -71,10 +71,10 @@ export function dummyParent(
   };
 }
 
-/** The MTU that Linux gives a dummy link, in bytes. */
+/** The Linux default MTU for dummy links. */
 const defaultMtu = 1500;
 
-/** Throws FEATURE_MISSING if the kernel lacks the feature. `who` needs it. The message names the kernel module. */
+/** Throws FEATURE_MISSING, naming the module to load, if the kernel doesn't support `feature`. */
 export function refuseMissing(
   feature: Parameters<ParentFacts["missingModule"]>[0],
   who: string,
@@ -88,14 +88,14 @@ export function refuseMissing(
   );
 }
 
-/** Returns true for a sub-interface that a network left behind: its deletion is not finished, or weft crashed. */
+/** Whether this is a weft VLAN subinterface left over from a crash or an unfinished deletion. */
 function isOwnVlan({ ours, kind }: HostLink): boolean {
   return ours && kind === "vlan";
 }
 
 /**
- * Throws PARENT_MISSING if a network needs a link of this name that weft did not create. weft cannot create a link of
- * the same name for another network.
+ * Throws PARENT_MISSING if another network still depends on an externally created link with this name, in
+ * which case weft can't create its own.
  */
 function refuseMissingForeignParent(name: string, facts: ParentFacts): void {
   const waiting = facts.users().filter(({ parent }) => parent.link === name && parent.origin === "adopted");
@@ -108,7 +108,7 @@ function refuseMissingForeignParent(name: string, facts: ParentFacts): void {
   );
 }
 
-/** Returns a VLAN sub-interface that weft will create for the first network on it. */
+/** Describes a new VLAN subinterface for weft to create. */
 function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts: ParentFacts): MadeParent {
   const below = facts.link(vlan.parent);
   if (below === undefined) {
@@ -125,14 +125,14 @@ function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts:
       `interface ${below.name} is down, so its VLAN sub-interface ${name} cannot be up: bring it up first (ip link set ${below.name} up)`,
     );
   }
-  // Takes the link's own name: the user may have given an alternative name, which the facts do not use.
+  // Use the link's primary name. The user may have given an altname, which host facts don't use.
   const own = { parent: below.name, id: vlan.id };
   refuseSameVlan(name, own, facts);
   refuseMissing("802.1Q", `VLAN sub-interface ${name}`, facts);
   return { origin: "created", link: name, mtu: below.mtu, vlan: own, ipv6Available: facts.ipv6Available() };
 }
 
-/** Throws PARENT_IN_USE if the VLAN exists under another name, or will: a link can have each VLAN only once. */
+/** Throws PARENT_IN_USE if the link already has, or will have, this VLAN ID under another name. */
 function refuseSameVlan(name: string, { parent, id }: VlanName, facts: ParentFacts): void {
   const there = facts
     .linksOn(parent)
@@ -154,7 +154,7 @@ function refuseLoopback({ loopback }: HostLink, driver: string): void {
     throw new WeftError("INVALID_OPTION", `loopback interface is not a valid ${driver} parent link`);
 }
 
-/** Throws INVALID_OPTION if links of this use cannot be built on the link. */
+/** Throws INVALID_OPTION if `link` can't be a parent for `use`. */
 function refuseUnusable(link: HostLink, use: ParentUse): void {
   if (link.ours) throw ownLink(link);
   if (link.mac === undefined && use !== "ipvlan")
@@ -162,7 +162,8 @@ function refuseUnusable(link: HostLink, use: ParentUse): void {
       "INVALID_OPTION",
       `invalid ${what} ${link.name}: it is not an Ethernet link: its kind is ${link.kind}`,
     );
-  // Linux would build the new link on the parent of such a link. Also, ipvlan links accept only one MAC address.
+  // Linux would attach the new link to this link's own parent instead. An ipvlan link also accepts only one
+  // MAC.
   if (!["macvlan", "macvtap", "ipvlan", "ipvtap"].includes(link.kind) || use === "bridge port") return;
   throw new WeftError(
     "INVALID_OPTION",
@@ -170,17 +171,17 @@ function refuseUnusable(link: HostLink, use: ParentUse): void {
   );
 }
 
-/** The VLAN sub-interface that a name like `eth0.10` stands for. */
+/** A parsed VLAN subinterface name, such as `eth0.10`. */
 interface VlanName {
-  /** The name of the link below, `eth0`. */
+  /** The underlying link, such as `eth0`. */
   readonly parent: string;
-  /** The VLAN id, 1 to 4094: 0 means no VLAN, and 4095 is reserved (IEEE 802.1Q). */
+  /** VLAN ID, 1 to 4094. 0 means no VLAN and 4095 is reserved (IEEE 802.1Q). */
   readonly id: number;
 }
 
 /**
- * Reads the name of a VLAN sub-interface. Returns undefined if the name has another form. A number with leading zeros does
- * not count: it would be a second name for the same VLAN. Throws INVALID_OPTION if no VLAN has the number.
+ * Parses a VLAN subinterface name, or returns undefined if `name` isn't one. Leading zeros aren't accepted,
+ * because they would give one VLAN several names. Throws INVALID_OPTION if the ID is out of range.
  */
 export function parseVlanName(name: string): VlanName | undefined {
   const [, parent, digits] = /^(.+)\.(0|[1-9][0-9]*)$/.exec(name) ?? [];

@@ -4,7 +4,7 @@ import type { DriverNetwork } from "../contract.ts";
 import { lacksIpv6 } from "../ipv6-sysctls.ts";
 import type { ParentAnswer, ParentFacts, ParentRequest, ParentUse, ParentUser } from "./parent.ts";
 
-/** The kinds of links that receive their parent's frames, by the driver that creates them. */
+/** Maps each link kind that receives its parent's frames to the driver that implements it. */
 const familyOfKind: Readonly<Record<string, "macvlan" | "ipvlan">> = {
   macvlan: "macvlan",
   macvtap: "macvlan",
@@ -13,11 +13,11 @@ const familyOfKind: Readonly<Record<string, "macvlan" | "ipvlan">> = {
 };
 
 /**
- * Throws PARENT_IN_USE if another network or program uses the link in a way that excludes this use.
+ * Throws PARENT_IN_USE if another network or other software makes conflicting use of the link.
  *
- * A link has one rx_handler (netdev_rx_handler_register in net/core/dev.c), which passes its frames to macvlans, to
- * ipvlans or to a bridge. A macvlan in mode passthru takes all frames. All ipvlans on a link share one mode and flag
- * (drivers/net/ipvlan/ipvlan_main.c), so a network with another mode would change them.
+ * A link has a single rx_handler (netdev_rx_handler_register in net/core/dev.c), so it can serve macvlans,
+ * ipvlans or a bridge, but not a mix. A passthru macvlan takes all frames. All ipvlans on a link share one
+ * mode and flag (drivers/net/ipvlan/ipvlan_main.c), so adding a different one would change the rest.
  */
 export function refuseParentInUse(
   link: HostLink | string,
@@ -45,17 +45,15 @@ function reasonNotToShare({ use }: ParentUser, requested: ParentUse): string {
   return ` (${use}): it cannot serve ${requested} at the same time`;
 }
 
-/**
- * Throws PARENT_IN_USE if another program uses the link in a way that excludes this use. Sees only links in the host's
- * namespace.
- */
+/** Throws PARENT_IN_USE on a conflict with a non-weft link. Only checks the host namespace. */
 export function refuseForeignUse(
   link: HostLink,
   { use, spec }: Pick<ParentRequest, "use" | "spec">,
   facts: Pick<ParentFacts, "link" | "linksOn">,
 ): void {
   const master = link.master === undefined ? undefined : facts.link(link.master);
-  // A VRF does not take its members' frames. But a link has one master, so a bridge port leaves its VRF.
+  // A VRF doesn't consume its members' frames, but a link has only one master, so bridging it would remove it
+  // from the VRF.
   if (link.master !== undefined && (master?.kind !== "vrf" || use === "bridge port")) {
     const reason =
       master?.kind === "vrf"
@@ -73,7 +71,7 @@ export function refuseForeignUse(
   }
 }
 
-/** Returns why a parent that has a link of another program on it cannot be used, or undefined if it can. */
+/** Explains why an existing child link conflicts with `use`, or returns undefined if it doesn't. */
 function conflictWith(
   { kind, onParent }: HostLink,
   use: ParentUse,
@@ -94,8 +92,8 @@ function conflictWith(
 }
 
 /**
- * Throws PARENT_HAS_ADDRESSES if the host has addresses on a link whose frames a network will take: the host could not
- * be reached at them any more. `alternative` ends the message: "remove them first and …".
+ * Throws PARENT_HAS_ADDRESSES if the host has addresses on a link that a network would take over, since they
+ * would become unreachable. `alternative` completes the message "remove them first and …".
  */
 export function refuseHostAddresses(
   parent: string,
@@ -111,7 +109,7 @@ export function refuseHostAddresses(
   );
 }
 
-/** Throws INVALID_OPTION if `mtu`, in bytes, is larger than the parent's, or if the parent's is too small for IPv6. */
+/** Throws INVALID_OPTION if `mtu` exceeds the parent's, or the parent's is too small for IPv6. */
 export function refuseMtu(
   network: Pick<DriverNetwork, "ipv6">,
   { mtu }: { readonly mtu: number | undefined },
@@ -128,9 +126,9 @@ export function refuseMtu(
 }
 
 /**
- * Throws INVALID_OPTION if the network has IPv6 and its parent's MTU is too small for it. Joins check this too, because
- * the parent's MTU may have shrunk since the network was created. Joins do not compare the MTU that the user chose with
- * the parent's: links get the smaller of the two.
+ * Throws INVALID_OPTION if the network has IPv6 and the parent's MTU is too small for it. Also checked on
+ * join, because the parent's MTU may have been lowered since. A join doesn't recheck the configured MTU,
+ * which is simply capped at the parent's.
  */
 export function refuseSmallMtu(
   { ipv6 }: Pick<DriverNetwork, "ipv6">,
@@ -139,7 +137,7 @@ export function refuseSmallMtu(
   if (ipv6 && lacksIpv6(mtu)) throw tooSmallForIpv6(`parent interface ${link}`, mtu);
 }
 
-/** Returns INVALID_OPTION for a link whose MTU, in bytes, is too small for IPv6. `link` names it: "bridge br0". */
+/** Builds the INVALID_OPTION error for an MTU too small for IPv6. `link` is e.g. "bridge br0". */
 export function tooSmallForIpv6(link: string, mtu: number): WeftError {
   return new WeftError(
     "INVALID_OPTION",

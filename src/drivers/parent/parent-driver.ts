@@ -24,10 +24,10 @@ import { type EndpointKind, type ParentOptions, parseParentOptions } from "./par
 import { acceptsRouterAdvertisements, planEndpointOnParent, planParent } from "./plan.ts";
 import { refreshParent, refuseUnusableReplacement } from "./refresh-parent.ts";
 
-/** The facts that the plans of a macvlan or ipvlan network rely on. They are kept in the network's record. */
+/** The host facts that a macvlan or ipvlan network's plans depend on, stored in the network record. */
 const ParentNetworkAnswer = recordOf({
   parent: ParentAnswer,
-  /** False if the kernel runs without IPv6. */
+  /** False if IPv6 is disabled in the kernel. */
   ipv6Available: z.boolean(),
   /** See {@link ParentFacts.ranksAdvertisedRoutes}. */
   ranksAdvertisedRoutes: z.boolean(),
@@ -37,9 +37,9 @@ export type ParentNetworkAnswer = z.infer<typeof ParentNetworkAnswer>;
 const answerOf = answerReader(ParentNetworkAnswer);
 
 /**
- * The base class of drivers whose endpoints are links on a link of the host, the parent. Endpoints are on the parent's
- * physical segment with their own addresses, and the host forwards nothing for them. A network without a parent gets a
- * dummy link instead and has no way out. If the parent's MTU changes, so does the network's.
+ * Base class for drivers whose endpoints are children of a host interface, the parent. Endpoints sit directly
+ * on the parent's physical segment, so the host doesn't forward for them. A network with no parent gets a
+ * dummy link and has no external connectivity. The network's MTU follows the parent's.
  */
 export abstract class ParentDriver extends NativeDriver {
   readonly capabilities: DriverCapabilities = {
@@ -54,10 +54,10 @@ export abstract class ParentDriver extends NativeDriver {
     of: (network) => this.#underlayOf(network),
     parentUse: (network) => ({ use: this.endpointKind(network).use, parent: answerOf(network).parent }),
   };
-  /** The kernel feature that the endpoints' links need. */
+  /** The kernel feature that this driver requires. */
   protected abstract readonly feature: "macvlan" | "ipvlan";
   protected abstract readonly dummyPrefix: "dm" | "di";
-  /** The names of the options that only this driver has. */
+  /** Names of the driver-specific options. */
   protected abstract readonly ownOptions: readonly string[];
   readonly #facts: ParentFacts;
 
@@ -66,18 +66,21 @@ export abstract class ParentDriver extends NativeDriver {
     this.#facts = facts;
   }
 
-  /** Reads the options that only this driver has. Throws INVALID_OPTION. */
+  /** Parses the driver-specific options. Throws INVALID_OPTION. */
   protected abstract endpointKind(network: Pick<DriverNetwork, "options">): EndpointKind;
 
   checkNetwork(network: Pick<DriverNetwork, "options" | "ipv4" | "ipv6">): AddressingNeeds {
     this.endpointKind(network);
     const { parent } = this.#options(network);
-    // The gateway is a machine on the physical segment, which weft does not know.
+    // Don't allocate a gateway: it is an external router whose address weft doesn't know.
     const needs: AddressingNeeds = { skipGateway: [4, 6] };
     return parent === undefined ? { ...needs, internal: true } : needs;
   }
 
-  /** Throws PARENT_MISSING, PARENT_DOWN, PARENT_IN_USE, PARENT_HAS_ADDRESSES, INVALID_OPTION and FEATURE_MISSING. */
+  /**
+   * Throws PARENT_MISSING, PARENT_DOWN, PARENT_IN_USE, PARENT_HAS_ADDRESSES, INVALID_OPTION and
+   * FEATURE_MISSING.
+   */
   override async createNetwork(network: Omit<DriverNetwork, "answer">): Promise<ParentNetworkAnswer> {
     const facts = this.#facts;
     const options = this.#options(network);
@@ -126,7 +129,7 @@ export abstract class ParentDriver extends NativeDriver {
     return !this.endpointKind(network).ownMac;
   }
 
-  /** Throws INVALID_OPTION if the user chose a MAC address and endpoints cannot have their own. */
+  /** Throws INVALID_OPTION if a MAC address was requested but endpoints share the parent's. */
   override async createEndpoint(network: DriverNetwork, endpoint: DriverEndpoint): Promise<EndpointAnswer> {
     const { use, ownMac } = this.endpointKind(network);
     if (ownMac || endpoint.macAddress === undefined) return {};
@@ -135,8 +138,8 @@ export abstract class ParentDriver extends NativeDriver {
   }
 
   /**
-   * Throws PARENT_MISSING if the parent is gone, PARENT_IN_USE if another program uses it now, PARENT_HAS_ADDRESSES if
-   * the host needs it, and INVALID_OPTION if its MTU has become too small.
+   * Throws PARENT_MISSING if the parent is gone, PARENT_IN_USE if other software has claimed it,
+   * PARENT_HAS_ADDRESSES if the host depends on it, or INVALID_OPTION if its MTU is now too small.
    */
   override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinAnswer> {
     const { parent } = answerOf(network);
@@ -166,10 +169,7 @@ export abstract class ParentDriver extends NativeDriver {
     return { ...answer, defaultOnLink: endpoint.addresses.map((address) => familyOf(addressPart(address))) };
   }
 
-  /**
-   * Another program may have begun to use the parent since the network was created. This is checked only when the
-   * kernel refuses.
-   */
+  /** After a kernel error, checks for a duplicate MAC or a parent claimed by other software. */
   explainRefusal(
     network: DriverNetwork,
     { macAddress }: DriverEndpoint,
@@ -210,8 +210,8 @@ export abstract class ParentDriver extends NativeDriver {
   }
 
   /**
-   * Throws PARENT_HAS_ADDRESSES for mode passthru if the host has addresses on the parent: the sandbox would get all
-   * frames sent to them. A parent that weft creates has no addresses.
+   * Throws PARENT_HAS_ADDRESSES if a passthru parent has host addresses, because the sandbox would receive
+   * all of their traffic. Parents created by weft never have addresses.
    */
   #refuseAddressesInPassthru(use: ParentUse, { origin, link }: ParentAnswer): void {
     if (use !== "macvlan passthru" || origin !== "adopted") return;
@@ -222,10 +222,7 @@ export abstract class ParentDriver extends NativeDriver {
     );
   }
 
-  /**
-   * Returns the network's MTU in bytes. It is never more than the parent's, because Linux lowers the MTU of links with
-   * their parent's.
-   */
+  /** Returns the network's MTU, capped at the parent's as Linux does for child links. */
   #mtu(network: DriverNetwork): number {
     const most = answerOf(network).parent.mtu;
     return Math.min(this.#options(network).mtu ?? most, most);
@@ -236,10 +233,7 @@ export abstract class ParentDriver extends NativeDriver {
   }
 }
 
-/**
- * Returns the gateways that the user named, for the subnets in which the endpoint has addresses. An endpoint that is
- * itself a gateway does not use it.
- */
+/** Returns the configured gateways for the endpoint's subnets, excluding its own addresses. */
 function gatewaysFor({ pools }: DriverNetwork, { addresses }: DriverEndpoint): readonly IpAddress[] {
   const own = addresses.map((address) => addressPart(address));
   return pools
@@ -248,7 +242,7 @@ function gatewaysFor({ pools }: DriverNetwork, { addresses }: DriverEndpoint): r
     .filter((gateway) => !own.includes(gateway));
 }
 
-/** Returns the WeftError that `check` throws, or undefined if it throws none. */
+/** Runs `check` and returns the WeftError it throws, if any. */
 function errorOf(check: () => void): WeftError | undefined {
   try {
     check();

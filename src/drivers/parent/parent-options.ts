@@ -4,43 +4,37 @@ import type { DriverNetwork } from "../contract.ts";
 import { interfacePrefixOption, mtuOption, refuseUnknownOptions } from "../options.ts";
 import type { ParentUse } from "./parent.ts";
 
-/** The options that macvlan and ipvlan networks share. The names are Docker's. */
+/** Options shared by macvlan and ipvlan networks, with the same names as in Docker. */
 const parentOption = {
   parent: "parent",
   mtu: "com.docker.network.driver.mtu",
   interfacePrefix: "com.docker.network.container_iface_prefix",
 } as const;
 
-/** The shared options, read and checked. */
+/** Parsed and validated options common to macvlan and ipvlan. */
 export interface ParentOptions {
-  /** The name of the parent, as the user wrote it. Absent for a network without a way out. */
+  /** The parent interface name as the user gave it. If unset, the network is internal. */
   readonly parent: string | undefined;
-  /** Bytes. Default: the parent's. */
+  /** Defaults to the parent's MTU. */
   readonly mtu: number | undefined;
   /** The prefix of interface names in sandboxes. */
   readonly interfacePrefix: string;
 }
 
-/** The kind of a network's endpoints, as the driver's own options say. */
+/** How a network's endpoints attach to the parent, derived from the driver-specific options. */
 export interface EndpointKind {
   readonly use: ParentUse;
-  /** Returns the endpoint's link on the parent of that name. */
+  /** Returns the link spec for an endpoint on `parent`. */
   readonly spec: (parent: string) => MacvlanSpec | IpvlanSpec;
-  /** True if endpoints have their own MAC addresses. Otherwise they have their parent's. */
+  /** True if endpoints have their own MAC addresses instead of sharing the parent's. */
   readonly ownMac: boolean;
-  /**
-   * True if endpoints use ARP and neighbour discovery on the physical segment. Otherwise the parent routes packets to
-   * them.
-   */
+  /** True if endpoints use ARP and NDP on the segment, false if the parent routes to them. */
   readonly onWire: boolean;
-  /** How many endpoints there can be at a time. Default: any number. */
+  /** Maximum number of endpoints. Unlimited by default. */
   readonly limit?: number | undefined;
 }
 
-/**
- * Reads the shared options. `own` are the names of the driver's other options. Throws UNKNOWN_OPTION and
- * INVALID_OPTION.
- */
+/** Parses the shared options, also allowing those in `own`. Throws UNKNOWN_OPTION or INVALID_OPTION. */
 export function parseParentOptions(
   driver: string,
   { options, ipv4, ipv6 }: Pick<DriverNetwork, "options" | "ipv4" | "ipv6">,

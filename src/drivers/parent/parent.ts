@@ -4,28 +4,28 @@ import type { HostLink } from "../../facts/index.ts";
 import type { IpvlanSpec, MacvlanSpec } from "../../kernel/index.ts";
 import { recordOf } from "../../store/index.ts";
 
-/** What a network asks for by its option `parent`. */
+/** The parent interface that a network requests through its `parent` option. */
 export interface ParentRequest {
   /** The name of the driver, for error messages. */
   readonly driver: string;
-  /** The name of the link, as the user wrote it. */
+  /** The interface name as the user gave it. */
   readonly parent: string;
   readonly use: ParentUse;
-  /** The kind of link that endpoints will have on the parent. Absent for a bridge port. */
+  /** The link spec for endpoints on this parent. Unset for a bridge port. */
   readonly spec?: MacvlanSpec | IpvlanSpec | undefined;
 }
 
 /** How a network receives frames from its parent. The kernel allows one kind of receiver per link. */
 export type ParentUse = "macvlan" | "macvlan passthru" | "ipvlan" | "bridge port";
 
-/** A VLAN sub-interface that weft creates for the first network on it and deletes after the last one. */
+/** A VLAN subinterface that weft creates for its first network and deletes with its last. */
 const MadeParent = recordOf({
   origin: z.literal("created"),
   link: z.string(),
-  /** The MTU of the link below, which the sub-interface gets too. */
+  /** Inherited from the underlying link. */
   mtu: z.number(),
   vlan: recordOf({ parent: z.string(), id: z.number() }),
-  /** False if the kernel runs without IPv6. */
+  /** False if IPv6 is disabled in the kernel. */
   ipv6Available: z.boolean(),
 });
 export type MadeParent = z.infer<typeof MadeParent>;
@@ -44,7 +44,7 @@ const AdoptedParent = recordOf({
 });
 export type AdoptedParent = z.infer<typeof AdoptedParent>;
 
-/** A dummy link, which leads nowhere. Each network without a parent has its own. */
+/** A dummy link with no connectivity. Each network without a parent gets its own. */
 const DummyParent = recordOf({
   origin: z.literal("dummy"),
   link: z.string(),
@@ -53,42 +53,39 @@ const DummyParent = recordOf({
 });
 export type DummyParent = z.infer<typeof DummyParent>;
 
-/**
- * The link of the host that a network is built on, as it was found. It is kept in the network's record. `mtu` is the MTU
- * of the link in bytes. Links that are built on it cannot have a larger one.
- */
+/** A network's parent interface, as stored in its record. `mtu` caps the MTU of child links. */
 export const ParentAnswer = z.discriminatedUnion("origin", [MadeParent, AdoptedParent, DummyParent]);
 export type ParentAnswer = z.infer<typeof ParentAnswer>;
 
-/** A network that is built on a link of the host. A network that is being deleted still counts. */
+/** A network that uses a parent interface, including one that is being deleted. */
 export interface ParentUser {
-  /** The name of the network. */
+  /** The network name. */
   readonly network: string;
   readonly use: ParentUse;
   readonly parent: ParentAnswer;
 }
 
-/** The facts about the host that decide whether a network can be built on a link. */
+/** Host facts used to decide whether a link can be a network's parent. */
 export interface ParentFacts {
-  /** Returns the host's link `name`, or undefined if there is none. */
+  /** Looks up a host link by name. */
   link(name: string): HostLink | undefined;
-  /** Returns the links in the host's namespace that are built on the link `name`. */
+  /** Returns the child links of `name` that are in the host namespace. */
   linksOn(name: string): readonly HostLink[];
-  /** Returns the addresses of a link of the host, without IPv6 link-local ones. */
+  /** Returns a host link's addresses, excluding IPv6 link-local ones. */
   addressesOn(link: string): readonly InterfaceAddress[];
-  /** Returns the kernel module that would add a missing feature, or undefined if the kernel has the feature. */
+  /** Returns the kernel module needed for `feature`, or undefined if it is already available. */
   missingModule(
     feature: "802.1Q" | "dummy" | "macvlan" | "ipvlan" | "nftables bridge" | "vxlan" | "ESP",
   ): string | undefined;
-  /** Returns false if the kernel runs without IPv6. */
+  /** Whether the kernel has IPv6 enabled. */
   ipv6Available(): boolean;
-  /** Returns true if links have the sysctl ra_defrtr_metric (Linux 5.12), the metric of advertised default routes. */
+  /** Whether the kernel has ra_defrtr_metric (Linux 5.12), the metric for advertised default routes. */
   ranksAdvertisedRoutes(): boolean;
-  /** Returns the networks of all drivers that are built on links of the host. */
+  /** Returns all networks that use a parent interface, across all drivers. */
   users(): readonly ParentUser[];
 }
 
-/** Returns the answer for a link that exists. Absent values are left out, as they are in records. */
+/** Describes an existing link as a parent. Omits undefined fields to match the stored record. */
 export function adoptedParent({ name: link, mtu, vlan }: HostLink): AdoptedParent {
   if (vlan === undefined) return { origin: "adopted", link, mtu };
   const { parent, id, protocol } = vlan;

@@ -6,10 +6,7 @@ import { advertisedSysctls, ipv6Sysctls } from "../ipv6-sysctls.ts";
 import type { DummyParent, MadeParent, ParentAnswer } from "./parent.ts";
 import type { EndpointKind } from "./parent-options.ts";
 
-/**
- * Returns the objects that the host must have for a network's parent; the first is the link itself. Networks on one
- * parent share these objects, which weft needs as long as one of the networks exists.
- */
+/** Plans a network's parent, link first. All networks on the same parent share these objects. */
 export function planParent(parent: ParentAnswer): readonly Wanted[] {
   return parentObjects(parent).map((object) => ({ object }));
 }
@@ -37,7 +34,7 @@ function ownLink({ link: name, mtu }: MadeParent | DummyParent) {
   return { kind: "link", netns: hostNetns, name, mtu } as const;
 }
 
-/** With IPv6, the host itself would take addresses and routes from routers on the link. */
+/** Disables IPv6 so that the host doesn't pick up addresses and routes from routers on the link. */
 function upWithoutIpv6({ link, mtu, ipv6Available }: MadeParent | DummyParent): readonly KernelObject[] {
   return [
     ...(ipv6Available ? ipv6Sysctls(hostNetns, link, false, mtu) : []),
@@ -45,17 +42,16 @@ function upWithoutIpv6({ link, mtu, ipv6Available }: MadeParent | DummyParent): 
   ];
 }
 
-/** The facts that all endpoints of a network share. */
+/** Planning inputs shared by all of a network's endpoints. */
 export interface EndpointPlanInit {
   readonly parent: ParentAnswer;
   readonly ipv6Available: boolean;
   readonly ranksAdvertisedRoutes: boolean;
   readonly kind: EndpointKind;
-  /** Bytes. */
   readonly mtu: number;
 }
 
-/** Returns the objects for an endpoint in a sandbox. Its link is created in the sandbox's namespace, on the parent. */
+/** Plans an endpoint's link, which is created on the parent directly in the sandbox's namespace. */
 export function planEndpointOnParent(
   network: DriverNetwork,
   endpoint: DriverEndpoint,
@@ -78,7 +74,7 @@ export function planEndpointOnParent(
     ...endpoint.addresses.map((address) => ({
       object: { kind: "address", netns, link: ifname, address } satisfies KernelObject,
     })),
-    // The addresses answer once the link is up, so they are announced then.
+    // Announce the addresses once the link is up and they are reachable.
     { object: { kind: "up", netns, link: ifname }, effects: kind.onWire ? [announce] : [] },
   ];
 }
@@ -95,10 +91,7 @@ function endpointSysctls(
     : ipv6Sysctls(netns, ifname, network.ipv6, mtu);
 }
 
-/**
- * Returns true if sandboxes of the network take their IPv6 default route from routers on the wire. They do so unless the
- * user named an IPv6 gateway.
- */
+/** Whether sandboxes get their IPv6 default route from RAs. A configured IPv6 gateway disables this. */
 export function acceptsRouterAdvertisements(
   { ipv6, internal, pools }: DriverNetwork,
   { onWire }: Pick<EndpointKind, "onWire">,

@@ -13,8 +13,8 @@ type LinkFacts = Pick<ParentFacts, "link" | "linksOn" | "addressesOn">;
 type Request = Pick<ParentRequest, "use" | "spec">;
 
 /**
- * Reads the facts about a parent again. Its MTU may have changed, and another program may have replaced a VLAN
- * sub-interface of weft's. Returns `parent` itself if nothing has changed or the link does not exist now.
+ * Re-reads a parent's state: its MTU may have changed, or other software may have replaced weft's VLAN
+ * subinterface. Returns the same object if nothing changed or the link is missing.
  */
 export function refreshParent(parent: ParentAnswer, request: Request, facts: LinkFacts): ParentAnswer {
   switch (parent.origin) {
@@ -34,15 +34,15 @@ export function refreshParent(parent: ParentAnswer, request: Request, facts: Lin
   }
 }
 
-/** Takes over the MTU and the name of the link below. The record may have an alternative name of that link. */
+/** Copies the underlying link's MTU and primary name, since the record may hold an altname. */
 function withLinkBelow(parent: MadeParent, below: HostLink | undefined): MadeParent {
   if (below === undefined) return parent;
   return { ...parent, mtu: below.mtu, vlan: { ...parent.vlan, parent: below.name } };
 }
 
 /**
- * Returns the link that another program made in place of weft's VLAN sub-interface, if a network can use it: the host's
- * own configuration may have created the sub-interface while weft was not running.
+ * Returns a usable, externally created replacement for weft's VLAN subinterface, if any. The host's network
+ * configuration may have created one while weft was stopped.
  */
 function usableReplacement(parent: MadeParent, request: Request, facts: LinkFacts): HostLink | undefined {
   const link = replacementOf(parent, facts);
@@ -57,8 +57,8 @@ function usableReplacement(parent: MadeParent, request: Request, facts: LinkFact
 }
 
 /**
- * Throws PARENT_MISSING, PARENT_IN_USE or PARENT_HAS_ADDRESSES if another program's link has the name of weft's VLAN
- * sub-interface and cannot replace it. Endpoints on such a link would be on the wrong wire, or take it away from others.
+ * Throws PARENT_MISSING, PARENT_IN_USE or PARENT_HAS_ADDRESSES if an unsuitable link has taken the name of
+ * weft's VLAN subinterface. Using it would put endpoints on the wrong segment or disrupt its other users.
  */
 export function refuseUnusableReplacement(parent: MadeParent, request: Request, facts: LinkFacts): void {
   const link = replacementOf(parent, facts);

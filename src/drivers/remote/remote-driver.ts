@@ -25,13 +25,14 @@ import type {
 import { ImperativeDriver } from "../imperative-driver.ts";
 
 /**
- * A network driver in another process, a plugin for Docker. The messages are those of Docker's protocol
- * (https://github.com/moby/moby/blob/master/daemon/libnetwork/docs/remote.md). The controller checks all answers.
+ * An out-of-process network driver that speaks Docker's plugin protocol
+ * (https://github.com/moby/moby/blob/master/daemon/libnetwork/docs/remote.md). The controller validates all
+ * of its responses.
  */
 export class RemoteDriver extends ImperativeDriver {
   readonly name: string;
   readonly #plugin: Plugin;
-  /** The addresses of the hosts that the plugin was told of, and whether it has run without a break since. */
+  /** Hosts reported to the plugin. False means the plugin may have restarted, so report it again. */
   readonly #hosts = new Map<IpAddress, boolean>();
   #spansHosts: boolean | undefined;
 
@@ -50,18 +51,18 @@ export class RemoteDriver extends ImperativeDriver {
     return Scope === "global" ? "global" : "local";
   }
 
-  /** Unlike CreateNetwork, this message has the user's options without a wrapping. */
+  /** Unlike CreateNetwork, this request doesn't nest the options in `com.docker.network.generic`. */
   async allocateNetwork(network: Omit<DriverNetwork, "answer">): Promise<DriverOptions> {
     const message = { NetworkID: network.id, Options: network.options, ...poolsOf(network) };
     const { Options } = await this.#call("AllocateNetwork", message);
-    return memberOf(Options) as DriverOptions; // the leader reads them
+    return memberOf(Options) as DriverOptions; // leader validates them
   }
 
   freeNetwork(network: Id): Promise<void> {
     return this.#plugin.undo("NetworkDriver.FreeNetwork", { NetworkID: network });
   }
 
-  /** Asks a plugin that decides about gateways for which families it needs none. */
+  /** Asks the plugin which address families need no gateway, if it supports GwAllocCheck. */
   override async checkNetwork(
     network: Omit<DriverNetwork, "pools" | "answer" | "id">,
   ): Promise<AddressingNeeds> {
@@ -74,7 +75,7 @@ export class RemoteDriver extends ImperativeDriver {
     return { skipGateway };
   }
 
-  /** A plugin may choose an endpoint's MAC address, but only if it gets none. */
+  /** A plugin can only assign a MAC address if the request doesn't include one. */
   decidesMac(): boolean {
     return true;
   }
@@ -109,8 +110,8 @@ export class RemoteDriver extends ImperativeDriver {
     const { Address, AddressIPv6, MacAddress } = memberOf(Interface);
     const chosen = [Address, AddressIPv6].filter(isGiven);
     return {
-      addresses: chosen as InterfaceAddress[], // checkedEndpointAnswer() reads them
-      ...(isGiven(MacAddress) ? { macAddress: MacAddress as MacAddress } : {}), // the same
+      addresses: chosen as InterfaceAddress[], // see checkedEndpointAnswer()
+      ...(isGiven(MacAddress) ? { macAddress: MacAddress as MacAddress } : {}), // likewise
     };
   }
 
@@ -135,7 +136,7 @@ export class RemoteDriver extends ImperativeDriver {
       staticRoutes: Array.isArray(routes) ? routes.map(staticRoute) : routes,
       disableGatewayService: answer.DisableGatewayService ?? false,
     };
-    return joined as unknown as JoinAnswer; // checkedJoinAnswer() reads it
+    return joined as unknown as JoinAnswer; // see checkedJoinAnswer()
   }
 
   leave(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void> {
@@ -160,7 +161,7 @@ export class RemoteDriver extends ImperativeDriver {
     return memberOf(Value);
   }
 
-  /** Tells a plugin whose networks span hosts which hosts are new, and which are gone. */
+  /** Notifies a multi-host plugin of hosts that have joined or left. */
   async discover(hosts: readonly ClusterHost[]): Promise<void> {
     if (this.#spansHosts === undefined) {
       const { Scope, ConnectivityScope } = await this.#call("GetCapabilities", {});
@@ -180,7 +181,7 @@ export class RemoteDriver extends ImperativeDriver {
       }
   }
 
-  /** Only the plugin can have caused it: weft does in the sandbox what the plugin answered to Join. */
+  /** Attributes kernel errors to the plugin, since weft only applies its Join response. */
   explainRefusal(_network: DriverNetwork, endpoint: DriverEndpoint, refusal: KernelError): WeftError {
     return new WeftError(
       "INVALID_DRIVER_RESPONSE",
@@ -193,7 +194,7 @@ export class RemoteDriver extends ImperativeDriver {
     try {
       return await this.#plugin.call(`NetworkDriver.${method}`, message, { signal });
     } catch (error) {
-      // A plugin that starts again may have forgotten the hosts.
+      // The plugin may lose its host list if it restarts.
       if (isWeftError(error, "PLUGIN_UNREACHABLE"))
         for (const address of this.#hosts.keys()) this.#hosts.set(address, false);
       throw error;
@@ -201,7 +202,7 @@ export class RemoteDriver extends ImperativeDriver {
   }
 }
 
-/** Type 1 is the discovery of hosts. Docker sends no other to plugins. */
+/** Discovery type 1 is node discovery, the only type that Docker sends to plugins. */
 function hostMessage({ address, isSelf }: ClusterHost) {
   const DiscoveryData = { Address: address, BindAddress: isSelf ? address : "", Self: isSelf };
   return { DiscoveryType: 1, DiscoveryData };
@@ -239,7 +240,7 @@ function ipamData({ addressSpace, pool, gateway, auxAddresses }: DriverPool) {
   };
 }
 
-/** Returns the options of an endpoint, with the ports that the user wants to publish. */
+/** Returns an endpoint's options, including its port mappings. */
 function endpointOptions({ options, ports = [] }: DriverEndpoint) {
   const portMap = ports.map(({ protocol, port, hostAddress = "", hostPorts }) => ({
     Proto: protocolNumbers[protocol],
@@ -256,18 +257,18 @@ function endpointOptions({ options, ports = [] }: DriverEndpoint) {
   };
 }
 
-/** A route of the type 0 leads to a router, and of the type 1 to the link itself. */
+/** RouteType 0 has a next hop, and RouteType 1 is directly connected. */
 function staticRoute(route: unknown) {
   const { Destination, RouteType, NextHop } = memberOf(route);
   return { destination: Destination, gateway: RouteType === 1 || !isGiven(NextHop) ? undefined : NextHop };
 }
 
-/** Returns the members of an optional object. */
+/** Returns the fields of `value`, or an empty object if it isn't an object. */
 function memberOf(value: unknown): PluginAnswer {
   return typeof value === "object" && value !== null ? { ...value } : {};
 }
 
-/** Whether a plugin has chosen a value. Go programs send empty texts for others. */
+/** Whether a response field is set. Go plugins send empty strings for unset fields. */
 function isGiven(value: unknown): boolean {
   return value !== undefined && value !== null && value !== "";
 }

@@ -1,9 +1,8 @@
 import type { Attachment } from "../attach-client.ts";
 
 /**
- * The error codes of the CNI specification that weft uses
- * (https://www.cni.dev/docs/spec/#error, and #status-check-plugin-status for `notReady`). The codes from 100 on belong to
- * the plugin.
+ * CNI error codes (https://www.cni.dev/docs/spec/#error; for `notReady`, see #status-check-plugin-status).
+ * Codes 100 and above are plugin-specific.
  */
 export const cniCodes = {
   incompatibleVersion: 1,
@@ -16,7 +15,7 @@ export const cniCodes = {
   refused: 100,
 } as const;
 
-/** An error with the code that the engine gets. */
+/** An error with a CNI error code to return to the engine. */
 export class CniError extends Error {
   override readonly name = "CniError";
   readonly code: number;
@@ -27,15 +26,15 @@ export class CniError extends Error {
   }
 }
 
-/** The network configuration that an engine sends, without the parts that weft does not read. */
+/** The subset of the CNI network configuration that weft reads. */
 export interface NetworkConfig {
   readonly cniVersion: string;
   /** The name of the weft network. */
   readonly name: string;
-  /** What the engine passes for the configuration's capabilities (https://www.cni.dev/docs/conventions/). */
+  /** Capability arguments supplied by the engine (https://www.cni.dev/docs/conventions/). */
   readonly runtimeConfig?: {
     readonly portMappings?: readonly PortMapping[];
-    /** By the name of the network. */
+    /** Keyed by network name. */
     readonly aliases?: Readonly<Record<string, string[]>>;
     readonly ips?: readonly string[];
     readonly mac?: string;
@@ -55,7 +54,6 @@ export interface NetworkConfig {
   }[];
 }
 
-/** A published port. */
 export interface PortMapping {
   readonly hostPort: number;
   readonly containerPort: number;
@@ -72,26 +70,26 @@ export interface CniResult {
     readonly sandbox?: string;
   }[];
   readonly ips?: readonly {
-    /** The address with its prefix length. */
+    /** In CIDR notation. */
     readonly address: string;
     readonly gateway?: string;
     /** The index of the address's interface in `interfaces`. */
     readonly interface?: number;
-    /** Only before CNI 1.0. */
+    /** Removed in CNI 1.0. */
     readonly version?: "4" | "6";
   }[];
   readonly routes?: readonly object[];
   readonly dns?: object;
 }
 
-/** An attachment with the engine's further arguments. */
+/** An attachment with its parsed CNI_ARGS. */
 export interface CniAttachment extends Attachment {
   readonly args: Readonly<Record<string, string>>;
 }
 
 const supportedVersion = /^(0\.3\.1|0\.4\.0|1\.[01]\.0)$/;
 
-/** Reads a network configuration. Throws CniError. */
+/** Parses a network configuration. Throws CniError. */
 export function readConfig(text: string): NetworkConfig {
   let config: NetworkConfig;
   try {
@@ -109,7 +107,7 @@ export function readConfig(text: string): NetworkConfig {
   return config;
 }
 
-/** Reads the attachment that the environment names. Throws CniError. */
+/** Reads the attachment from the CNI_* environment variables. Throws CniError. */
 export function readAttachment(env: Readonly<Record<string, string | undefined>>): CniAttachment {
   const { CNI_CONTAINERID: container = "", CNI_IFNAME: ifname = "", CNI_NETNS: netns = "" } = env;
   for (const [name, value] of Object.entries({ CNI_CONTAINERID: container, CNI_IFNAME: ifname }))

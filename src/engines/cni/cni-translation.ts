@@ -3,20 +3,20 @@ import { resolverAddress } from "../../core/index.ts";
 import { addressesOf, type ContainerConfig, chosenAddresses, publishedPort } from "../attach-client.ts";
 import type { CniAttachment, CniResult, NetworkConfig, PortMapping } from "./cni-protocol.ts";
 
-/** Returns what the engine says about the container. */
+/** Extracts the container's settings from a CNI request. */
 export function containerConfig(
   { runtimeConfig = {}, args: given }: NetworkConfig,
   { container, args }: CniAttachment,
 ): ContainerConfig {
   const { portMappings = [], dns: { servers = [], searches = [], options = [] } = {} } = runtimeConfig;
-  // Kubernetes has a pod of the same name in each of its own namespaces.
+  // Pod names are only unique within a Kubernetes namespace.
   const pod = [args.K8S_POD_NAME, args.K8S_POD_NAMESPACE].filter((part) => part !== undefined).join(".");
   return {
     Name: pod === "" ? container : pod,
     Hostname: args.NERDCTL_CNI_DHCP_HOSTNAME ?? "",
     Labels: {
       ...Object.fromEntries((given?.cni?.labels ?? []).map(({ key, value }) => [key, value])),
-      // Kubernetes tells plugins no labels of a pod, but it gives these two to each of the pod's containers.
+      // Kubernetes doesn't pass pod labels to CNI plugins, but it sets these two on every container in a pod.
       ...(args.K8S_POD_NAMESPACE !== undefined && {
         "io.kubernetes.pod.name": args.K8S_POD_NAME ?? "",
         "io.kubernetes.pod.namespace": args.K8S_POD_NAMESPACE,
@@ -24,17 +24,17 @@ export function containerConfig(
     },
     Ports: portMappings
       .map(withSmallInitials)
-      .filter(({ hostPort }) => hostPort !== 0) // Kubernetes also lists the ports that it does not publish
+      .filter(({ hostPort }) => hostPort !== 0) // Kubernetes lists unpublished ports too
       .map(({ hostIP = "", hostPort, containerPort, protocol = "tcp" }) =>
         publishedPort(hostIP, hostPort, containerPort, protocol),
       ),
-    Dns: servers.filter((server) => server !== resolverAddress), // a pod's `dnsConfig` may name weft's resolver
+    Dns: servers.filter((server) => server !== resolverAddress), // a pod's `dnsConfig` may list our resolver
     DnsSearch: searches,
     DnsOptions: options,
   };
 }
 
-/** containerd writes `HostPort` instead of `hostPort`. Programs in Go do not notice. */
+/** containerd sends `HostPort` for `hostPort`, relying on Go's case-insensitive JSON decoding. */
 function withSmallInitials(mapping: PortMapping): PortMapping {
   const entries = Object.entries(mapping).map(([key, value]) => [
     key.replace(/^./, (first) => first.toLowerCase()),
@@ -43,7 +43,7 @@ function withSmallInitials(mapping: PortMapping): PortMapping {
   return Object.fromEntries(entries);
 }
 
-/** Returns the request for the connection to the configuration's network. */
+/** Builds the endpoint configuration for a CNI request. */
 export function endpointRequest(
   { name, runtimeConfig = {} }: NetworkConfig,
   { args }: CniAttachment,
@@ -56,7 +56,7 @@ export function endpointRequest(
   };
 }
 
-/** Returns what ADD answers for a connected endpoint: the result of the plugins before weft, and the endpoint. */
+/** Builds the ADD result by appending the endpoint to the previous plugins' result. */
 export function resultOf(
   { cniVersion, prevResult = {}, runtimeConfig }: NetworkConfig,
   { ifname, netns }: CniAttachment,
@@ -74,7 +74,8 @@ export function resultOf(
     cniVersion,
     interfaces: [...interfaces, { name: ifname, mac: endpoint.MacAddress, sandbox: netns }],
     ips: [...ips, ...own],
-    // Podman adds the host's servers, which do not know the containers. The C libraries read only three servers.
+    // Fill all three of libc's nameserver slots, because Podman appends host servers that can't resolve
+    // containers.
     dns: { nameservers: [resolverAddress, resolverAddress, resolverAddress], search, options },
   };
 }

@@ -16,8 +16,8 @@ import {
 import { containerConfig, endpointRequest, resultOf } from "./cni-translation.ts";
 
 /**
- * `weft cni`. The program weft-cni, which container engines start, answers VERSION itself and leaves the other commands of
- * the CNI specification to this one. Returns the exit status.
+ * Implements `weft cni` and returns the exit code. Container engines run the weft-cni binary, which handles
+ * VERSION itself and delegates all other CNI commands here.
  */
 export async function cni(plugin: PluginProcess): Promise<number> {
   let cniVersion = "1.1.0";
@@ -69,7 +69,7 @@ async function add(config: NetworkConfig, attachment: CniAttachment, client: Wef
   return resultOf(config, attachment, endpoint);
 }
 
-/** Throws CniError if the container is not connected as ADD has answered, or if the kernel has lost a part of it. */
+/** Throws CniError if the attachment doesn't match the ADD result, or its kernel state has drifted. */
 async function check(
   { prevResult }: NetworkConfig,
   { container, ifname }: CniAttachment,
@@ -101,8 +101,8 @@ async function check(
 }
 
 /**
- * Disconnects the containers that the engine does not list and whose namespace is gone. The others may belong to another
- * engine on the same network.
+ * Detaches containers that the engine doesn't list and whose namespace is gone. An unlisted container with a
+ * live namespace may belong to another engine on the same network.
  */
 async function collectGarbage(config: NetworkConfig, client: WeftClient): Promise<undefined> {
   const valid = config["cni.dev/valid-attachments"] ?? [];
@@ -112,13 +112,13 @@ async function collectGarbage(config: NetworkConfig, client: WeftClient): Promis
     const ifname = Networks[config.name]?.Interface ?? "";
     const container = Labels[containerLabel] ?? "";
     const isValid = valid.some((one) => one.containerID === container && one.ifname === ifname);
-    // A container of Docker has no interface while it waits for its namespace.
+    // A Docker container has no interface until its namespace is created.
     if (!isValid && ifname !== "" && !existsSync(Config.Netns))
       await client.removeAttachment({ Container: container, Interface: ifname });
   }
 }
 
-/** Throws CniError if the daemon does not answer, or does not have the network. */
+/** Throws CniError if the daemon is unreachable or the network doesn't exist. */
 async function status({ name }: NetworkConfig, client: WeftClient): Promise<undefined> {
   try {
     await client.network(name);

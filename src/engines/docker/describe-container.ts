@@ -19,14 +19,15 @@ const Inspected = z.object({
     Ports: z
       .record(z.string(), z.array(z.object({ HostIp: z.string(), HostPort: z.string() })).nullish())
       .nullish(),
-    // Since Docker 25, only `DNSNames` has the host name and the short id.
+    // Since Docker 25, the hostname and short ID appear only in `DNSNames`.
     Networks: z.record(z.string(), z.object({ Aliases: Names, DNSNames: Names })).nullish(),
   }),
 });
 
 /**
- * Gives the sandbox of a running container the name, the labels, the aliases and the machines that the container has in Docker. Docker
- * tells plugins none of them. Does nothing if the container has ended. Throws ENGINE.
+ * Copies a running container's name, labels, aliases, DNS servers and extra hosts from the Docker API to its
+ * sandbox, because Docker doesn't pass them to plugins. Does nothing if the container has exited. Throws
+ * ENGINE.
  */
 export async function describeContainer(api: EngineApi, attachments: Attachments, id: string): Promise<void> {
   const inspected = await api.find(`/containers/${id}/json`, Inspected);
@@ -34,8 +35,8 @@ export async function describeContainer(api: EngineApi, attachments: Attachments
   const { SandboxKey, Networks, Ports } = inspected.NetworkSettings;
   if (!attachments.has(containerOf(SandboxKey))) return;
   const labels = inspected.Config.Labels ?? {};
-  const name = inspected.Name.slice(1); // it begins with a slash
-  // Docker takes any text as an alias. Its own resolver still answers for the odd ones.
+  const name = inspected.Name.slice(1); // strip the leading "/"
+  // Docker accepts any string as an alias. Skip invalid names; Docker's own resolver still serves them.
   const aliases = Object.entries(Networks ?? {}).map(([network, { Aliases, DNSNames }]) => [
     network,
     [...new Set([name, ...(Aliases ?? []), ...(DNSNames ?? [])])].filter(isName),

@@ -19,44 +19,42 @@ import type { DockerNetworks } from "./docker-networks.ts";
 import { joinAnswer, prefixFor, publisherOf, refuseTwoPublishers } from "./join-answer.ts";
 import { type EndpointRequest, type JoinRequest, portText, withoutLength } from "./messages.ts";
 
-/** How often weft looks for a container's namespace and interfaces, in ms. Docker 27 and older do not say when they are there. */
+/** Poll interval for a container's interfaces. Docker 27 and earlier don't signal when they're ready. */
 const interfaceLookMs = 5;
-/** For how long weft looks, in ms. */
 const interfaceLimitMs = 120_000;
 
-/** An endpoint that Docker has created. Its Join follows at once, so weft does not record it. */
+/** An endpoint between CreateEndpoint and Join. Not persisted, since Join follows immediately. */
 interface CreatedEndpoint {
   readonly network: Network;
   readonly addresses: readonly IpAddress[];
   readonly macAddress: string | undefined;
-  /** The user's beginning of the interface's name. */
+  /** User-specified interface name prefix. */
   readonly prefix: string | undefined;
   readonly weftPublishes: boolean;
-  /** The container's name, if its creator has told it. */
+  /** The container name, if it was passed as a driver option. */
   readonly name: string | undefined;
 }
 
-/** The parts of the daemon that {@link DockerEndpoints} uses. */
 export interface DockerEndpointsInit {
   readonly controller: Pick<Controller, "sandboxes">;
   readonly attachments: Attachments;
   readonly networks: Pick<DockerNetworks, "network">;
   readonly ipam: Pick<DockerIpam, "reserve" | "release">;
   readonly clock: Clock;
-  /** Ends the looks for interfaces. */
+  /** Cancels interface polling. */
   readonly signal: AbortSignal;
-  /** Called for errors for which Docker does not wait. */
+  /** Called for background errors that can't be returned to Docker. */
   readonly onError: (error: unknown) => void;
 }
 
-/** Returns the id by which weft knows a container of Docker. Docker tells plugins only the path of the container's namespace. */
+/** Derives weft's ID for a Docker container from its netns path, which is all that plugins are given. */
 export function containerOf(sandboxKey: string): string {
   return `docker-${basename(sandboxKey)}`;
 }
 
 /**
- * weft as Docker's network plugin, for endpoints. weft creates an endpoint's link and hands it to Docker. An endpoint has the same id
- * in both.
+ * Implements the endpoint calls of Docker's network plugin API. weft creates each endpoint's link and hands
+ * it over to Docker. Both use the same endpoint ID.
  */
 export class DockerEndpoints {
   readonly #init: DockerEndpointsInit;
@@ -66,7 +64,10 @@ export class DockerEndpoints {
     this.#init = init;
   }
 
-  /** Notes an endpoint, and answers its MAC address. Throws NETWORK_NOT_FOUND, INVALID_OPTION and ADDRESS_IN_USE. */
+  /**
+   * Registers an endpoint and returns its MAC address. Throws NETWORK_NOT_FOUND, INVALID_OPTION or
+   * ADDRESS_IN_USE.
+   */
   async create({ NetworkID, EndpointID, Interface, Options: { ifname, ...wishes } }: EndpointRequest) {
     const { networks, ipam } = this.#init;
     const network = await networks.network(NetworkID);
@@ -76,17 +77,17 @@ export class DockerEndpoints {
       .map((address) => parseAddress(withoutLength(address)));
     const chosen = Interface.MacAddress === "" ? undefined : Interface.MacAddress;
     let macAddress = chosen;
-    // They are reserved already, unless they come from Docker's own IPAM driver.
+    // The addresses are already reserved, unless they came from Docker's built-in IPAM driver.
     for (const address of addresses) {
       const reservation = await ipam.reserve(network, familyOf(address), address);
       macAddress ??= reservation.macAddress;
     }
     this.#created.set(EndpointID, { network, addresses, macAddress, prefix, ...wishes });
-    // Docker refuses an answer about something that it has chosen itself.
+    // Docker rejects a response that includes a MAC address if the request already had one.
     return { Interface: chosen === undefined ? { MacAddress: macAddress } : {} };
   }
 
-  /** Connects a container, and answers with its link. Throws ENDPOINT_NOT_FOUND, INVALID_PORT, and the errors of an attachment. */
+  /** Attaches a container and returns its link. Throws ENDPOINT_NOT_FOUND, INVALID_PORT or attach errors. */
   async join({ EndpointID: id, SandboxKey, Options }: JoinRequest) {
     const { attachments, ipam } = this.#init;
     const created = this.#created.get(id);
@@ -111,18 +112,19 @@ export class DockerEndpoints {
     this.#created.delete(id);
     for (const address of addresses) await ipam.release(network, address);
     const sandbox = this.#sandboxWith(id);
-    // Docker 28 has the namespace already. After an error here it deletes the endpoint, and the start fails.
+    // On Docker 28 the namespace already exists. An error here makes Docker delete the endpoint and fail the
+    // start.
     if (sandbox !== undefined && !(await sandbox.followEngine())) void this.#follow(sandbox);
     return joinAnswer(endpoint.record(), publisher, created.prefix);
   }
 
-  /** Docker 28 asks for an endpoint's details after it has set up the interface, and holds the program back until the answer. */
+  /** Docker 28 calls this after interface setup, and waits for it before starting the container. */
   async info(id: Id) {
     await this.#sandboxWith(id)?.followEngine();
     return { Value: {} };
   }
 
-  /** Docker now moves the link back to the host. The link has to stay for that, so the endpoint does too. */
+  /** Keeps the endpoint and its link, because Docker is about to move the link back to the host. */
   async leave(id: Id): Promise<void> {
     await this.#sandboxWith(id)?.releaseInterface(id);
   }
@@ -133,7 +135,7 @@ export class DockerEndpoints {
     this.#created.delete(id);
     if (created !== undefined)
       for (const address of created.addresses) await ipam.release(created.network, address);
-    // A sandbox has no endpoint if the user has disconnected it by force. Nothing else would remove it.
+    // Also remove sandboxes left empty by a forced disconnect, since nothing else would clean them up.
     const sandboxes = this.#sandboxes().filter(
       (one) => one.endpoints().length === 0 || one.endpoints().some((endpoint) => endpoint.id === id),
     );
@@ -141,24 +143,24 @@ export class DockerEndpoints {
       await attachments.detach(containerOf(netns), (endpoint) => endpoint.id === id);
   }
 
-  /** Returns the ids of the endpoints that Docker's containers have. */
+  /** Returns the endpoint IDs of all Docker containers. */
   ids(): readonly Id[] {
     return this.#sandboxes().flatMap((sandbox) => sandbox.endpoints().map(({ id }) => id));
   }
 
-  /** As {@link ids}, with the endpoints that Docker has created and not yet joined. */
+  /** Like {@link ids}, but includes endpoints that haven't been joined yet. */
   known(): readonly Id[] {
     return [...this.ids(), ...this.#created.keys()];
   }
 
-  /** Goes on with the containers that were starting when weft ended. */
+  /** Resumes polling for containers that were starting when the daemon stopped. */
   resume(): void {
     for (const sandbox of this.#sandboxes())
       if (sandbox.endpoints().some((endpoint) => endpoint.record().join?.ifname === ""))
         void this.#follow(sandbox);
   }
 
-  /** Looks at a sandbox until all its interfaces are there. Never rejects. */
+  /** Polls a sandbox until all of its interfaces appear. Never rejects. */
   async #follow(sandbox: Sandbox): Promise<void> {
     const { clock, signal, onError } = this.#init;
     const end = clock.monotonic() + interfaceLimitMs;
@@ -172,7 +174,7 @@ export class DockerEndpoints {
           );
       } while (!(await sandbox.followEngine()));
     } catch (error) {
-      if (!signal.aborted && !isWeftError(error, "SANDBOX_NOT_FOUND")) onError(error); // the container may have ended
+      if (!signal.aborted && !isWeftError(error, "SANDBOX_NOT_FOUND")) onError(error); // the container may be gone
     }
   }
 

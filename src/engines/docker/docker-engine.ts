@@ -20,7 +20,6 @@ import { pluginMethods } from "./docker-plugin.ts";
 import { servePlugin } from "./plugin-server.ts";
 import { driverName, listMembers, removeNetworks, syncNetworks } from "./sync-networks.ts";
 
-/** The parts of the daemon that {@link DockerEngine} uses. */
 export interface DockerEngineInit {
   readonly controller: Controller;
   readonly hostNetworks: Pick<HostNetworks, "createNetwork" | "removeNetwork">;
@@ -29,18 +28,18 @@ export interface DockerEngineInit {
   readonly clock: Clock;
   readonly jobs: Jobs;
   readonly log: DaemonLog;
-  /** Where Docker looks for weft's plugin. Default: its usual place (docs.docker.com/engine/extend/plugin_api). */
+  /** Plugin socket path. Defaults to the standard location (docs.docker.com/engine/extend/plugin_api). */
   readonly pluginSocket?: string;
 }
 
-/** How long weft waits until it asks again an Engine that does not answer, in ms. */
+/** Delay before reconnecting to an unreachable Docker Engine. */
 const reconnectMs = 1000;
-/** How often weft looks whether its own networks have changed, in ms. They also come and go by other nodes of a cluster. */
+/** Poll interval for changes to weft's networks, which other cluster nodes can also add or remove. */
 const networksLookMs = 1000;
 
 /**
- * A Docker Engine on this host whose containers can use weft's networks. weft is Docker's plugin for networks and addresses, and
- * follows the Engine's events.
+ * Integration with the local Docker Engine. Serves weft's network and IPAM plugins and watches Docker events,
+ * so that Docker containers can use weft networks.
  */
 export class DockerEngine {
   readonly api: EngineApi;
@@ -52,9 +51,9 @@ export class DockerEngine {
   readonly #stop = new AbortController();
   readonly #jobs: Jobs;
   #closePlugin = async () => {};
-  /** The ids of weft's networks at the last sync. */
+  /** IDs of weft's networks as of the last sync. */
   #synced: readonly Id[] | undefined;
-  /** Why networks were missing after the last sync, by their names. */
+  /** Errors from the last sync, keyed by network name. */
   #missing: ReadonlyMap<string, string> = new Map();
 
   constructor(init: DockerEngineInit, socketPath: string) {
@@ -68,7 +67,7 @@ export class DockerEngine {
     this.#endpoints = new DockerEndpoints({ ...shared, ipam: this.#ipam, onError });
   }
 
-  /** Serves the plugin, and follows the Engine until {@link close}. Throws SOCKET_IN_USE. */
+  /** Serves the plugin and watches Docker events until {@link close}. Throws SOCKET_IN_USE. */
   async start(): Promise<void> {
     const { pluginSocket = `/run/docker/plugins/${driverName}.sock` } = this.#init;
     this.#closePlugin = await servePlugin(
@@ -85,14 +84,14 @@ export class DockerEngine {
       .repeat({ pauseMs: networksLookMs }, () => this.#followNetworks());
   }
 
-  /** Says which networks Docker or weft lacked after the last sync, and why. */
+  /** An error message for each network that failed in the last sync. */
   get problems(): readonly string[] {
     return [...this.#missing.values()];
   }
 
-  /** Names the containers that have an endpoint in Docker and none in weft, as after a restore of weft's store. Throws ENGINE. */
+  /** Reports containers with Docker endpoints unknown to weft, e.g. after a restore. Throws ENGINE. */
   async lostContainers(): Promise<readonly string[]> {
-    // Containers come and go while Docker answers, so an endpoint counts if weft has it before or after.
+    // Containers can start and stop during the request, so count endpoints known either before or after it.
     const before = this.#endpoints.known();
     const members = await listMembers(this.api);
     const known = new Set<string>([...before, ...this.#endpoints.known()]);
@@ -103,7 +102,7 @@ export class DockerEngine {
     );
   }
 
-  /** Makes the Engine's networks match weft's. Throws ENGINE if the Engine does not answer, or refuses one of the networks `needed`. */
+  /** Syncs networks with Docker. Throws ENGINE if Docker is unreachable or a `needed` network fails. */
   async sync(needed: readonly string[] = []): Promise<void> {
     await this.#lock.run("networks", async () => {
       if (this.#stop.signal.aborted) return;
@@ -118,11 +117,14 @@ export class DockerEngine {
     if (problem !== undefined) throw new WeftError("ENGINE", problem);
   }
 
-  /** Removes weft's networks from the Engine, and returns their names. Stops following it. Throws ENGINE while containers use them. */
+  /**
+   * Removes weft's networks from Docker, stops watching it, and returns the removed names. Throws ENGINE if
+   * any of them is in use.
+   */
   removeNetworks(): Promise<readonly string[]> {
     return this.#lock.run("networks", async () => {
       const names = await removeNetworks({ api: this.api, networks: this.#networks });
-      this.#stop.abort(); // the Engine's events of the removal would bring the networks back
+      this.#stop.abort(); // or the destroy events would trigger a resync
       return names;
     });
   }
@@ -132,14 +134,14 @@ export class DockerEngine {
     await this.#closePlugin();
   }
 
-  /** Follows the Engine's events. After each start of the Engine, finds out what has changed meanwhile. */
+  /** Watches Docker events, catching up on missed changes after each reconnect. */
   async #followEvents(job: Job): Promise<void> {
     const { signal } = this.#stop;
     const turn = new AbortController();
     const endTurn = () => turn.abort();
     signal.addEventListener("abort", endTurn);
     try {
-      // The stream begins before the lists are read, so that nothing is missed.
+      // Subscribe before listing, so that no event is missed.
       const events = await this.api.events(
         ["start", "rename", "connect", "disconnect", "create", "destroy"],
         turn.signal,
@@ -149,14 +151,15 @@ export class DockerEngine {
       for await (const event of events) this.#handle(event).catch((error: unknown) => this.#report(error));
     } finally {
       signal.removeEventListener("abort", endTurn);
-      endTurn(); // otherwise each failure would leave a stream open
+      endTurn(); // otherwise each failure would leak a stream
     }
   }
 
-  /** Makes up for what happened while weft or Docker was not there, because Docker says nothing twice. Throws ENGINE. */
+  /** Reconciles changes made while weft or Docker was down, as events aren't resent. Throws ENGINE. */
   async #catchUp(): Promise<void> {
     await this.sync();
-    // Docker lists an endpoint before it sends Join. So a later list has each of these, unless Docker has deleted it.
+    // Docker lists an endpoint before calling Join, so a joined endpoint missing from a later list was
+    // deleted.
     const joined = this.#endpoints.ids();
     const members = await listMembers(this.api);
     for (const id of joined)
@@ -168,21 +171,21 @@ export class DockerEngine {
   async #handle({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {
     const isWefts = Attributes.type === driverName;
     if (Type === "container" && (Action === "start" || Action === "rename")) await this.#describe(ID);
-    // Also another network may give the container a port on Docker's gateway bridge, or take it away.
+    // Non-weft networks matter too: they can attach the container to Docker's gateway bridge or detach it.
     if (Type === "network" && (Action === "connect" || Action === "disconnect"))
       await this.#describe(Attributes.container ?? "");
-    // The end of any network may free a name that weft waits for.
+    // Removing any network may free a name that a weft network needs.
     if (Type === "network" && (Action === "destroy" || (Action === "create" && isWefts))) await this.sync();
   }
 
-  /** One at a time for each container, so that an old answer cannot replace a newer one. */
+  /** Serialized per container, so that a stale response can't overwrite a newer one. */
   #describe(container: string): Promise<void> {
     return this.#lock.run(container, () => describeContainer(this.api, this.#init.attachments, container));
   }
 
-  /** Tells the Engine of new networks of weft, and of removed ones. */
+  /** Syncs with Docker when weft networks are added or removed. */
   async #followNetworks(): Promise<void> {
-    if (this.#synced !== undefined && !deepEqual(this.#networkIds(), this.#synced)) await this.sync(); // #catchUp() makes the first sync
+    if (this.#synced !== undefined && !deepEqual(this.#networkIds(), this.#synced)) await this.sync(); // #catchUp() does the first sync
   }
 
   #networkIds(): readonly Id[] {

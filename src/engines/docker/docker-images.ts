@@ -7,7 +7,7 @@ import { EngineApi } from "../engine-api.ts";
 
 const InspectedImage = z.object({ Id: z.string(), RepoDigests: z.array(z.string()).nullish() });
 
-/** The images of the host's Docker, whether or not it was added to weft. */
+/** Reads images from the local Docker Engine, even if it isn't registered with weft. */
 export class DockerImages implements LocalDocker {
   readonly #socket: () => string;
 
@@ -18,7 +18,7 @@ export class DockerImages implements LocalDocker {
   async find(name: string) {
     if (!existsSync(this.#socket())) return undefined;
     const asked = new EngineApi(this.#socket()).find(`/images/${name}/json`, InspectedImage);
-    const image = await asked.catch(() => undefined); // a Docker that has ended leaves its socket
+    const image = await asked.catch(() => undefined); // a stopped Docker leaves its socket behind
     return image && { id: image.Id, digests: image.RepoDigests ?? [] };
   }
 

@@ -20,36 +20,35 @@ import { isAnyOfSize } from "../../ipam/index.ts";
 import { type DockerNetworks, networkOption } from "./docker-networks.ts";
 import type { AddressRequest, PoolId, PoolRequest } from "./messages.ts";
 
-/** How long an address waits for its endpoint, in ms. Docker never gives back the addresses of a start that its crash has cut short. */
+/** Unclaimed reservations expire, because Docker leaks addresses if it crashes during a start. */
 const reservedForMs = 60_000;
-/** How many free subnets weft looks ahead. The default pools have 31. */
+/** Number of free subnets to scan ahead. The default pools contain 31. */
 const subnetsAhead = 32;
 
-/** The parts of the daemon that {@link DockerIpam} uses. */
 export interface DockerIpamInit {
   readonly controller: Pick<Controller, "network" | "freeSubnet">;
   readonly networks: Pick<DockerNetworks, "withSubnet">;
   readonly clock: Clock;
-  /** Ends the waits for the ends of reservations. */
+  /** Cancels the reservation expiry timers. */
   readonly signal: AbortSignal;
-  /** Called for errors for which Docker does not wait. */
+  /** Called for background errors that can't be returned to Docker. */
   readonly onError: (error: unknown) => void;
 }
 
-/** weft as Docker's IPAM plugin. Docker asks for subnets and addresses before it says which network or endpoint they are for. */
+/** Docker IPAM plugin. Docker requests subnets and addresses before naming their network or endpoint. */
 export class DockerIpam {
   readonly #init: DockerIpamInit;
   readonly #lock = new KeyedLock();
-  /** The subnets that Docker has got for new networks. weft's own IPAM learns of one only with the network's name. */
+  /** Subnets offered to Docker for new networks. weft's IPAM allocates them once the name is known. */
   readonly #promised = new Set<Prefix>();
-  /** By network and address. */
+  /** Keyed by network ID and address. */
   readonly #reservations = new Map<string, Reservation>();
 
   constructor(init: DockerIpamInit) {
     this.#init = init;
   }
 
-  /** Throws POOLS_EXHAUSTED, INVALID_PREFIX, and INVALID_IPAM_CONFIG for a network without IPv4 in Docker 27 and older. */
+  /** Throws POOLS_EXHAUSTED, INVALID_PREFIX, or INVALID_IPAM_CONFIG (IPv6-only before Docker 28). */
   async requestPool({ Pool, Options, V6 }: PoolRequest) {
     const network = Options[networkOption];
     if (network !== undefined && Pool === "")
@@ -62,8 +61,9 @@ export class DockerIpam {
   }
 
   /**
-   * Docker's own IPAM driver has the same default pools as weft's, and takes the first subnet that is not on the host yet. Compose
-   * creates networks of both at once. So weft takes the last of the next free subnets.
+   * Picks the last of the next `subnetsAhead` free subnets. Docker's built-in IPAM has the same default pools
+   * and takes the first subnet not yet on the host, so picking the first would race when Compose creates both
+   * kinds of network concurrently.
    */
   #promiseAny(wanted: Prefix): Promise<Prefix> {
     const next = (passed: readonly Prefix[]) =>
@@ -89,14 +89,14 @@ export class DockerIpam {
     this.#promised.delete(parsePrefix(subnet));
   }
 
-  /** Throws the errors of {@link reserve}, and NETWORK_NOT_FOUND. */
+  /** Throws NETWORK_NOT_FOUND or any {@link reserve} error. */
   async requestAddress({ PoolID: pool, Address, Options }: AddressRequest) {
     const subnet = parsePrefix(pool.subnet);
     const answer = (address: string) => ({ Address: `${address}/${lengthOf(subnet)}`, Data: {} });
     if (Options.RequestAddressType === "com.docker.network.gateway")
       return answer(Address === "" ? addToAddress(firstAddress(subnet), 1) : Address);
     const network = await this.#networkOf(pool);
-    // Docker asks for the auxiliary addresses of a new network before it creates the network.
+    // Docker requests a network's auxiliary addresses before creating the network.
     if (network === undefined && Address !== "") return answer(Address);
     if (network === undefined)
       throw new WeftError(
@@ -107,13 +107,13 @@ export class DockerIpam {
     return { Address: (await this.reserve(network, familyOf(subnet), named)).address, Data: {} };
   }
 
-  /** Frees an address that no endpoint has taken. The others become free with their endpoints. */
+  /** Releases an unclaimed address. Addresses in use are released along with their endpoint. */
   async releaseAddress({ PoolID: pool, Address }: AddressRequest): Promise<void> {
     const network = await this.#networkOf(pool);
     if (network !== undefined) await this.release(network, parseAddress(Address));
   }
 
-  /** Reserves an address, or returns the reservation that `named` has already. Throws the errors of `Network.reserveAddress`. */
+  /** Reserves an address, reusing any reservation for `named`. Throws as `Network.reserveAddress` does. */
   async reserve(network: Network, family: Family, named: IpAddress | undefined): Promise<Reservation> {
     const { clock, signal, onError } = this.#init;
     const earlier = this.#reservations.get(`${network.id} ${named}`);
@@ -123,14 +123,14 @@ export class DockerIpam {
     const key = `${network.id} ${address}`;
     this.#reservations.set(key, reservation);
     const expire = async () => {
-      await clock.sleep(reservedForMs, signal).catch(() => {}); // the adapter's end ends the reservation too
+      await clock.sleep(reservedForMs, signal).catch(() => {}); // shutdown also expires the reservation
       if (this.#reservations.get(key) === reservation) await this.release(network, address);
     };
     expire().catch(onError);
     return reservation;
   }
 
-  /** Ends a reservation. The address becomes free, unless an endpoint has taken it. */
+  /** Drops a reservation, freeing the address unless an endpoint has claimed it. */
   async release(network: Pick<Network, "id">, address: IpAddress): Promise<void> {
     const key = `${network.id} ${address}`;
     const reservation = this.#reservations.get(key);

@@ -6,26 +6,26 @@ import { type HostNetworks, networkOptions } from "../../networks/index.ts";
 import { recordOf, Table } from "../../store/index.ts";
 import { type NetworkRequest, withoutLength } from "./messages.ts";
 
-/** The driver option, the IPAM option and the label with the id of weft's network. */
+/** Key of the driver option, IPAM option and label that hold the weft network ID. */
 export const networkOption = "weft.network";
-/** The driver option that chooses another driver of weft than bridge. */
+/** Driver option that selects the underlying weft driver. Defaults to bridge. */
 const driverOption = "driver";
-/** How long a container waits until weft has created a network that Docker has just created, in ms, and how often it looks. */
+/** Timeout and poll interval when a container needs a network that weft is still creating. */
 const creationLimitMs = 10_000;
 const creationLookMs = 10;
 
-/** A network of Docker's as weft knows it. Only a network that the user has created by Docker has a `request`. */
+/** weft's record of a Docker network. `request` is set only if it was created through Docker. */
 const DockerNetworkRecord = recordOf({
-  /** The id of weft's network. Absent until Docker has told the network's name. */
+  /** The weft network ID. Unset until the network's name has been fetched from Docker. */
   network: z.string().optional(),
   request: NetworkCreate.optional(),
 });
 type DockerNetworkRecord = z.infer<typeof DockerNetworkRecord>;
 
-/** The networks by Docker's ids. */
+/** Keyed by Docker network ID. */
 const networkTable = new Table("network", DockerNetworkRecord);
 
-/** A network in Docker's API, as far as weft reads it. */
+/** The subset of a Docker API network that weft reads. */
 export const EngineNetwork = z.object({
   Name: z.string(),
   Id: z.string(),
@@ -37,7 +37,6 @@ export const EngineNetwork = z.object({
 });
 export type EngineNetwork = z.infer<typeof EngineNetwork>;
 
-/** The parts of the daemon that {@link DockerNetworks} uses. */
 export interface DockerNetworksInit {
   readonly controller: Pick<Controller, "network" | "twin">;
   readonly hostNetworks: Pick<HostNetworks, "createNetwork" | "removeNetwork">;
@@ -45,30 +44,33 @@ export interface DockerNetworksInit {
   readonly clock: Clock;
 }
 
-/** Knows which network of weft each of Docker's networks with the driver `weft` is. Docker has ids of its own for them. */
+/** Maps Docker networks that use the `weft` driver to weft networks, which have different IDs. */
 export class DockerNetworks {
   readonly #init: DockerNetworksInit;
   readonly #lock = new KeyedLock();
-  /** Why weft could not create a network, by Docker's id. */
+  /** Network creation errors, keyed by Docker network ID. */
   readonly #failures = new Map<string, string>();
 
   constructor(init: DockerNetworksInit) {
     this.#init = init;
   }
 
-  /** Records a network that Docker creates. Docker does not send its name, so weft only tries the rest. Throws the errors of that try. */
+  /**
+   * Handles CreateNetwork. Docker doesn't send the network's name, so this only validates the request with a
+   * dry run and records it. Throws if the dry run fails.
+   */
   async create(message: NetworkRequest): Promise<void> {
     const network = message.Options["com.docker.network.generic"][networkOption];
     if (network !== undefined) return this.#put(message.NetworkID, { network });
     const request = requestOf(message);
-    // Only a manager can judge an overlay network.
+    // Only a manager can validate an overlay network.
     if (request.Driver !== "overlay") {
       const twin = await this.#init.controller.twin();
       await twin.controller
         .createNetwork(request.Driver, request.Name, networkOptions(request))
         .finally(() => twin.close());
     }
-    // A crash of Docker may have cut an earlier creation with the same subnet short.
+    // Clean up any unfinished creation with the same subnet, left behind by a Docker crash.
     for (const [id, earlier] of (request.IPAM?.Config ?? []).flatMap(({ Subnet }) =>
       this.#withSubnet(Subnet),
     ))
@@ -76,11 +78,11 @@ export class DockerNetworks {
     await this.#put(message.NetworkID, { request });
   }
 
-  /** Creates weft's network for one that the user has created by Docker, unless that is done. Throws the errors of the creation. */
+  /** Creates the weft network for one created through Docker, if not yet done. Throws on failure. */
   async complete({ Id, Name, Labels, IPAM }: EngineNetwork): Promise<void> {
     const { network, request } = this.#record(Id) ?? {};
     if (network !== undefined || request === undefined) return;
-    // Docker tells a plugin no range either.
+    // Docker doesn't pass the IP range to plugins either.
     const Config = request.IPAM?.Config?.map((pool) => {
       const { IPRange = "" } = IPAM.Config?.find(({ Subnet }) => Subnet === pool.Subnet) ?? {};
       return IPRange === "" ? pool : { ...pool, IPRange };
@@ -100,12 +102,12 @@ export class DockerNetworks {
     }
   }
 
-  /** Returns weft's id of the network that Docker calls `id`, or undefined if weft has no such network. */
+  /** Returns the weft network ID for a Docker network ID, if there is one. */
   weftId(id: string): string | undefined {
     return this.#record(id)?.network;
   }
 
-  /** Returns weft's network for one of Docker's. Waits for {@link complete} if necessary. Throws NETWORK_NOT_FOUND. */
+  /** Looks up a network by Docker ID, waiting for {@link complete} if needed. Throws NETWORK_NOT_FOUND. */
   async network(id: string): Promise<Network> {
     const { controller, clock } = this.#init;
     const end = clock.monotonic() + creationLimitMs;
@@ -122,13 +124,13 @@ export class DockerNetworks {
     );
   }
 
-  /** Like {@link network}, for a network that the user has created by Docker. Returns undefined if none has the subnet. */
+  /** Like {@link network}, but finds a Docker-created network by subnet. Undefined if none matches. */
   async withSubnet(subnet: string): Promise<Network | undefined> {
     const [id] = this.#withSubnet(subnet).map(([id]) => id);
     return id === undefined ? undefined : this.network(id);
   }
 
-  /** Forgets a network that Docker removes. Removes weft's network too if the user has created it by Docker. */
+  /** Deletes a Docker network's record, and the weft network too if it was created through Docker. */
   remove(id: string): Promise<void> {
     return this.#lock.run(id, () => this.#remove(id));
   }
@@ -140,20 +142,20 @@ export class DockerNetworks {
       if (network !== undefined && request !== undefined)
         await this.#init.hostNetworks.removeNetwork(network);
     } catch (error) {
-      if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error; // the user has removed weft's first
+      if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error; // the user already removed it from weft
     } finally {
-      // Docker forgets its network also after an error.
+      // Docker deletes its network even if the plugin returns an error.
       await this.#init.records.transact((transaction) => networkTable.delete(transaction, id));
     }
   }
 
-  /** Lets weft's network outlast Docker's. */
+  /** Ensures that the weft network survives removal of its Docker counterpart. */
   async keep(id: string): Promise<void> {
     const network = this.weftId(id);
     if (network !== undefined) await this.#put(id, { network });
   }
 
-  /** Returns Docker's ids of the networks that weft has. Docker has finished creating these networks. */
+  /** Returns the Docker IDs of networks that have been fully created in both Docker and weft. */
   completed(): readonly string[] {
     return this.#records().flatMap(([id, { network }]) => (network === undefined ? [] : [id]));
   }
@@ -164,7 +166,7 @@ export class DockerNetworks {
     );
   }
 
-  /** Returns the records with Docker's ids. */
+  /** Returns [Docker network ID, record] pairs. */
   #records(): readonly (readonly [string, DockerNetworkRecord])[] {
     return [...networkTable.entries(this.#init.records)];
   }
@@ -184,7 +186,7 @@ function requestOf({ NetworkID, Options, IPv4Data, IPv6Data }: NetworkRequest): 
     const auxiliary = Object.entries(AuxAddresses).map(([name, address]) => [name, withoutLength(address)]);
     return {
       Subnet: Pool,
-      // Each host has another address in an overlay network.
+      // Overlay networks have no single gateway, because each host has its own address.
       ...(Gateway !== "" && Driver !== "overlay" && { Gateway: withoutLength(Gateway) }),
       ...(auxiliary.length > 0 && { AuxiliaryAddresses: Object.fromEntries(auxiliary) }),
     };

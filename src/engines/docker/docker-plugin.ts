@@ -15,12 +15,12 @@ import {
 import { method, type PluginMethod } from "./plugin-server.ts";
 import { driverName } from "./sync-networks.ts";
 
-/** A method with a constant answer. */
+/** A plugin method that always returns the same response. */
 const answers = (answer: object) => method(z.unknown(), () => answer);
 
 /**
- * Returns the methods of weft's plugin for Docker. None of them asks Docker's API: Docker calls them also at its start, before
- * its API answers.
+ * Returns the Docker plugin's handlers. They must never call the Docker API, because Docker also invokes them
+ * during its own startup, before the API is available.
  */
 export function pluginMethods(
   networks: DockerNetworks,
@@ -49,7 +49,7 @@ export function pluginMethods(
     "NetworkDriver.Leave": method(EndpointMessage, ({ EndpointID }) => endpoints.leave(EndpointID)),
     "NetworkDriver.DeleteEndpoint": method(EndpointMessage, ({ EndpointID }) => endpoints.delete(EndpointID)),
 
-    // weft has no use for these.
+    // No-ops for weft.
     "NetworkDriver.ProgramExternalConnectivity": answers({}),
     "NetworkDriver.RevokeExternalConnectivity": answers({}),
     "NetworkDriver.DiscoverNew": answers({}),

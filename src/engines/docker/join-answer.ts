@@ -2,18 +2,19 @@ import { type EndpointRecord, handedOverLink, type Network } from "../../cnm/ind
 import { isIpv4, isIpv6, WeftError } from "../../core/index.ts";
 import { type JoinRequest, portText } from "./messages.ts";
 
-/** The label of a network on which Docker also lists ports that are exposed and not published. Traefik reads that list. */
+/** Network label that makes Docker list exposed but unpublished ports, which Traefik relies on. */
 const exposedPortsLabel = "weft.docker.list-exposed-ports";
 
 /**
- * Who publishes a container's ports on one of its networks. Docker takes no published ports from a plugin. But if no network gives
- * a container a gateway, Docker connects the container to `docker_gwbridge` and publishes the ports there.
+ * Who publishes a container's ports on a network. Plugins can't report port bindings to Docker. However, if
+ * no network gives the container a gateway, Docker attaches it to `docker_gwbridge` and publishes the ports
+ * there.
  */
 export type Publisher = "docker" | "weft" | "nobody";
 
 /**
- * Decides who publishes. `weftPublishes` is the endpoint's own wish. Throws INVALID_PORT if Docker would open a port on addresses
- * on which the network wants none.
+ * Decides who publishes an endpoint's ports. `weftPublishes` is the endpoint's opt-in. Throws INVALID_PORT if
+ * Docker would bind all addresses on a network that is restricted to one.
  */
 export function publisherOf(
   network: Pick<Network, "name" | "publishesPorts" | "publishing" | "info">,
@@ -21,7 +22,7 @@ export function publisherOf(
   weftPublishes: boolean,
 ): Publisher {
   const { mode, hostAddress } = network.publishing() ?? {};
-  // Without NAT, a port is open at the container's own address, and the answers have to leave by this network.
+  // In routed mode, ports are opened on the container's address, so replies must leave via this network.
   const isRouted = Object.values(mode ?? {}).includes("routed");
   if (weftPublishes || isRouted) return published.length > 0 ? "weft" : "nobody";
   if (!network.publishesPorts) return "nobody";
@@ -36,8 +37,9 @@ export function publisherOf(
 }
 
 /**
- * Throws INVALID_PORT if the container's other networks have another publisher. `wefts` are the ports that weft publishes for them,
- * or undefined if none of them publishes. Docker connects networks in random order, and both orders get the same answer.
+ * Throws INVALID_PORT if the container's other networks use a different publisher. `wefts` lists the ports
+ * that weft publishes on them, or is undefined if none can publish. The result doesn't depend on the order in
+ * which Docker connects networks, which is random.
  */
 export function refuseTwoPublishers(
   { name }: Pick<Network, "name">,
@@ -52,8 +54,8 @@ export function refuseTwoPublishers(
 }
 
 /**
- * Returns the letters with which Docker begins the name of an interface that should be called `ifname`. Docker adds the lowest free
- * number. Throws INVALID_OPTION for a name that cannot come out so.
+ * Returns the prefix that makes Docker name an interface `ifname`. Docker appends the lowest free index, so
+ * this throws INVALID_OPTION unless the name ends in a single 0.
  */
 export function prefixFor(ifname: string): string {
   const [, prefix] = /^(.*\D)0$/.exec(ifname) ?? [];
@@ -64,14 +66,14 @@ export function prefixFor(ifname: string): string {
   );
 }
 
-/** The RouteType of a route that leads to the link itself. */
+/** RouteType of a directly connected route. */
 const connectedRoute = 1;
 
-/** Returns what weft answers to Join for a connected endpoint. `prefix` is the user's beginning of the interface's name. */
+/** Builds the Join response for an endpoint. `prefix` is the user's interface name prefix. */
 export function joinAnswer(endpoint: EndpointRecord, publisher: Publisher, prefix: string | undefined) {
   const { interfacePrefix = "eth", gateways = [], defaultOnLink = [] } = endpoint.join?.answer ?? {};
   const InterfaceName = { SrcName: handedOverLink(endpoint), DstPrefix: prefix ?? interfacePrefix };
-  // Even an IPv6 gateway alone would keep Docker 28 from publishing.
+  // Omit all gateways: even an IPv6 one stops Docker 28 from publishing ports.
   if (publisher === "docker") return { InterfaceName };
   return {
     InterfaceName,
@@ -81,7 +83,7 @@ export function joinAnswer(endpoint: EndpointRecord, publisher: Publisher, prefi
       Destination: family === 4 ? "0.0.0.0/0" : "::/0",
       RouteType: connectedRoute,
     })),
-    // Docker passes over an endpoint with this flag when it looks for a gateway, so an endpoint with a gateway must not have it.
+    // Docker skips endpoints with this flag when choosing a gateway, so set it only if there is none.
     DisableGatewayService: gateways.length === 0,
   };
 }

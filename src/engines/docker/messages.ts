@@ -1,9 +1,9 @@
-// The messages of Docker's network and IPAM plugins, as far as weft reads them (github.com/moby/moby, libnetwork/docs).
+// The fields weft reads from Docker's network and IPAM plugin API (github.com/moby/moby, libnetwork/docs).
 
 import { z } from "zod";
 import { type Id, isId, protocolNumbers } from "../../core/index.ts";
 
-/** Go sends null for an empty list or map. */
+/** Go encodes nil slices and maps as null. */
 const listOf = <T>(item: z.ZodType<T>) =>
   z
     .array(item)
@@ -21,7 +21,7 @@ export const PoolRequest = z.object({
 });
 export type PoolRequest = z.infer<typeof PoolRequest>;
 
-/** weft's id of a pool, which Docker keeps and sends back. `network` is absent if the user has created the network by Docker. */
+/** The opaque pool ID that Docker echoes back. `network` is unset for Docker-created networks. */
 export const PoolId = z.object({ subnet: z.string(), network: z.string().optional() });
 export type PoolId = z.infer<typeof PoolId>;
 
@@ -35,7 +35,7 @@ export const PoolMessage = z.object({
 export const AddressRequest = PoolMessage.extend({ Address: z.string().default(""), Options: Strings });
 export type AddressRequest = z.infer<typeof AddressRequest>;
 
-/** Addresses have prefix lengths here. */
+/** These addresses are in CIDR notation. */
 const Pools = listOf(z.object({ Pool: z.string(), Gateway: z.string().default(""), AuxAddresses: Strings }));
 
 export const NetworkMessage = z.object({ NetworkID: z.string() });
@@ -53,11 +53,11 @@ export const EndpointMessage = z.object({
   EndpointID: z.custom<Id>((id) => typeof id === "string" && isId(id), "expected 64 hexadecimal digits"),
 });
 
-/** The driver option of an endpoint by which weft publishes the container's ports instead of Docker. weft's tasks have it. */
+/** Endpoint option that makes weft publish the container's ports instead of Docker. Set for tasks. */
 export const publishOption = "weft.publish";
 /**
- * The driver option with the container's name, which Docker itself tells only after the start. weft's tasks have it, because their first
- * lookups need it to find their own stack's services.
+ * Endpoint option that carries the container name, which Docker otherwise provides only after startup. Set
+ * for tasks, so that their first DNS lookups resolve to services in their own stack.
  */
 export const nameOption = "weft.name";
 
@@ -83,7 +83,7 @@ export const EndpointRequest = EndpointMessage.extend({
 });
 export type EndpointRequest = z.infer<typeof EndpointRequest>;
 
-/** `Proto` is the number of the IP protocol. */
+/** `Proto` is the IP protocol number. */
 const PortMapping = z.object({
   Proto: z.number(),
   Port: z.number(),
@@ -112,7 +112,7 @@ const protocols = new Map<number, string>(
   Object.entries(protocolNumbers).map(([name, number]) => [number, name]),
 );
 
-/** Returns a published port in the format of `weft run --publish`. Docker's port 0 means any. */
+/** Formats a port mapping for `weft run --publish`. Host port 0 means any free port. */
 export function portText({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortMapping): string {
   const host = HostIP.includes(":") ? `[${HostIP}]:` : HostIP === "" ? "" : `${HostIP}:`;
   const range =

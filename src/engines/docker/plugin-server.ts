@@ -5,32 +5,31 @@ import { type ZodType, z } from "zod";
 import { claimSocketPath, listening, listenOnPath } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
 
-/** A message of Docker's plugin protocol: the form of its content, and the function that answers it. */
+/** A Docker plugin method: its request schema and handler. */
 export interface PluginMethod {
   readonly schema: ZodType;
   readonly answer: (message: never) => unknown;
 }
 
-/** Returns a {@link PluginMethod}. */
+/** Pairs a request schema with a matching typed handler. */
 export function method<T>(schema: ZodType<T>, answer: (message: T) => unknown): PluginMethod {
-  return { schema, answer: answer as PluginMethod["answer"] }; // the server calls it only with what the schema returns
+  return { schema, answer: answer as PluginMethod["answer"] }; // only ever called with the schema's output
 }
 
-/** The largest message, in bytes. Docker's have a few kilobytes. */
+/** Maximum request size. Docker's requests are a few kilobytes. */
 const largestMessage = 1_000_000;
-/** Only root may use the socket, as Docker does. */
+/** Restrict the socket to root, which Docker runs as. */
 const access = { mode: 0o600, group: "", groupFile: "/dev/null" } as const;
-/** Length of the queue of new connections. */
 const backlog = 511;
-/** SD_LISTEN_FDS_START of systemd/sd-daemon.h. */
+/** SD_LISTEN_FDS_START from systemd/sd-daemon.h. */
 const firstInherited = 3;
 /** The name of the socket in systemd/weft-docker.socket. */
 const socketName = "docker";
 const mediaType = "application/vnd.docker.plugins.v1.2+json";
 
 /**
- * Serves Docker's plugin protocol on a Unix socket (docs.docker.com/engine/extend/plugin_api). Docker finds plugins in
- * /run/docker/plugins by their names. Returns a function that ends the server.
+ * Serves Docker's plugin protocol on a Unix socket (docs.docker.com/engine/extend/plugin_api). Docker
+ * discovers plugins by name in /run/docker/plugins. Returns a function that stops the server.
  */
 export async function servePlugin(
   socketPath: string,
@@ -56,10 +55,7 @@ export async function servePlugin(
   };
 }
 
-/**
- * Returns the descriptor of a socket that systemd holds open for this process, by its name (sd_listen_fds_with_names(3)).
- * Undefined if there is none.
- */
+/** Returns the fd of the named systemd-activated socket, if any (sd_listen_fds_with_names(3)). */
 function inheritedSocket(name: string): number | undefined {
   const { LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES = "" } = process.env;
   if (Number(LISTEN_PID) !== process.pid) return undefined;
@@ -67,7 +63,7 @@ function inheritedSocket(name: string): number | undefined {
   return index >= 0 && index < Number(LISTEN_FDS) ? firstInherited + index : undefined;
 }
 
-/** Answers the messages that have arrived whole. A client that stalls in the middle of one must not keep the daemon alive. */
+/** Waits only for fully received requests, so that a stalled client can't block shutdown. */
 async function closed(server: Server, answers: ReadonlyMap<IncomingMessage, Promise<void>>): Promise<void> {
   const ended = new Promise((resolve) => server.close(resolve));
   for (const [request, answered] of answers) if (request.complete) await answered;
@@ -75,7 +71,7 @@ async function closed(server: Server, answers: ReadonlyMap<IncomingMessage, Prom
   await ended;
 }
 
-/** Docker shows users the text of an error. The field has another name for addresses than for networks. */
+/** Docker shows errors to the user. It reads `Err` from network plugins and `Error` from IPAM plugins. */
 async function answer(
   methods: Readonly<Record<string, PluginMethod>>,
   request: IncomingMessage,
@@ -84,7 +80,7 @@ async function answer(
   const name = (request.url ?? "").slice(1);
   const found = Object.hasOwn(methods, name) ? methods[name] : undefined;
   if (found === undefined) {
-    // Docker takes this status to mean that the plugin is older than an optional method.
+    // Docker treats 404 as meaning that the plugin doesn't implement an optional method.
     response
       .writeHead(404, { "content-type": mediaType })
       .end(JSON.stringify({ Err: `weft has no method ${name}` }));
@@ -92,7 +88,7 @@ async function answer(
   }
   let content: unknown;
   try {
-    content = (await found.answer((await read(request, found.schema)) as never)) ?? {}; // the schema's
+    content = (await found.answer((await read(request, found.schema)) as never)) ?? {}; // validated
   } catch (error) {
     const text =
       error instanceof z.ZodError ? `invalid message: ${z.prettifyError(error)}` : messageOf(error);
@@ -105,7 +101,7 @@ async function read(request: IncomingMessage, schema: ZodType): Promise<unknown>
   const chunks: Buffer[] = [];
   let size = 0;
   for await (const chunk of request) {
-    size += (chunk as Buffer).length; // a request without an encoding yields buffers
+    size += (chunk as Buffer).length; // no encoding is set, so chunks are Buffers
     if (size > largestMessage) throw new Error(`the message is larger than ${largestMessage} bytes`);
     chunks.push(chunk as Buffer); // as above
   }

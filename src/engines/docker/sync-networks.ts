@@ -4,15 +4,14 @@ import { addressPart, isWeftError, messageOf, WeftError } from "../../core/index
 import type { EngineApi } from "../engine-api.ts";
 import { type DockerNetworks, EngineNetwork, networkOption } from "./docker-networks.ts";
 
-/** The name under which Docker knows weft. */
+/** weft's driver name in Docker. */
 export const driverName = "weft";
 
-/** The network of Docker's through which Docker publishes the ports of a container that has no gateway. */
+/** The network that Docker uses to publish ports for containers that have no gateway. */
 const gwbridge = "docker_gwbridge";
-/** The label of a `docker_gwbridge` that weft has created. */
+/** Marks a `docker_gwbridge` network as created by weft. */
 const gwbridgeLabel = "weft.created";
 
-/** What {@link syncNetworks} uses. */
 export interface SyncParts {
   readonly controller: Pick<Controller, "networks">;
   readonly networks: DockerNetworks;
@@ -20,8 +19,8 @@ export interface SyncParts {
 }
 
 /**
- * Makes Docker's list of networks and weft's match. One network that either side refuses does not stop the others. Returns why each
- * of those is missing, by its name. Throws ENGINE if Docker does not answer.
+ * Syncs networks between Docker and weft. A failure on one network doesn't block the others; errors are
+ * returned keyed by network name. Throws ENGINE if Docker is unreachable.
  */
 export async function syncNetworks({
   controller,
@@ -32,9 +31,10 @@ export async function syncNetworks({
   const all = await api.get("/networks", z.array(EngineNetwork));
   const inDocker = all.filter(({ Driver }) => Driver === driverName);
 
-  // Docker removes a network also while weft is down. If weft's is still in use, it stays, and Docker gets it again below.
+  // Docker can remove a network while weft is down. If weft still uses it, it is kept and recreated in Docker
+  // below.
   for (const id of networks.completed().filter((id) => !inDocker.some(({ Id }) => Id === id)))
-    await networks.remove(id).catch(() => {}); // it is still in use
+    await networks.remove(id).catch(() => {}); // still in use
 
   for (const network of inDocker)
     await networks.complete(network).catch((error: unknown) => {
@@ -68,7 +68,7 @@ export async function syncNetworks({
   return problems;
 }
 
-/** A container's endpoint on a network, in Docker's API. */
+/** A container's endpoint on a network, as reported by the Docker API. */
 export interface Member {
   readonly container: string;
   readonly name: string;
@@ -79,7 +79,7 @@ const Members = z.object({
   Containers: z.record(z.string(), z.object({ Name: z.string(), EndpointID: z.string() })),
 });
 
-/** Returns Docker's containers on weft's networks, once for each network. Throws ENGINE. */
+/** Lists Docker containers on weft networks, with one entry per endpoint. Throws ENGINE. */
 export async function listMembers(api: EngineApi): Promise<readonly Member[]> {
   const members: Member[] = [];
   for (const { Id, Driver } of await api.get("/networks", z.array(EngineNetwork))) {
@@ -91,8 +91,8 @@ export async function listMembers(api: EngineApi): Promise<readonly Member[]> {
 }
 
 /**
- * Removes weft's networks from Docker, and returns their names. All of them stay in weft. Throws ENGINE while containers use one of them;
- * then nothing has changed.
+ * Removes weft's networks from Docker, but not from weft, and returns their names. Throws ENGINE without
+ * changing anything if a container uses one of them.
  */
 export async function removeNetworks({
   api,
@@ -111,7 +111,7 @@ export async function removeNetworks({
     await api.delete(`/networks/${Id}`);
   }
   const bridge = all.find(({ Name, Labels }) => Name === gwbridge && Labels?.[gwbridgeLabel] !== undefined);
-  // Swarm mode or another plugin may have begun to use it.
+  // Removal may fail if Swarm mode or another plugin now uses docker_gwbridge.
   const isRemoved =
     bridge !== undefined &&
     (await api.delete(`/networks/${bridge.Id}`).then(
@@ -121,7 +121,7 @@ export async function removeNetworks({
   return [...own.map(({ Name }) => Name), ...(isRemoved ? [gwbridge] : [])];
 }
 
-/** Engines have networks of their own with the names of the predefined ones. */
+/** Excludes config-only networks, and predefined ones, whose names the engines already use. */
 function isForEngines(network: Network): boolean {
   const { predefined, configOnly } = network.info();
   return predefined !== true && !configOnly;
@@ -156,8 +156,8 @@ async function createInDocker(api: EngineApi, network: Network): Promise<void> {
 }
 
 /**
- * Docker would create this network at its first use, with a /16 that a network of weft may have too. No network has link-local
- * addresses. These ones lie below those of the clouds' metadata services.
+ * Creates docker_gwbridge up front, because Docker would give it a /16 that may overlap a weft network. This
+ * link-local subnet conflicts with neither user networks nor cloud metadata services.
  */
 async function createGwbridge(api: EngineApi): Promise<void> {
   await api.post("/networks/create", {
@@ -183,7 +183,7 @@ const Containers = z.array(
     }),
   }),
 );
-/** What the user has chosen for a container on each of its networks. weft only hands it back to Docker. */
+/** A container's per-network settings, which weft passes back to Docker unchanged. */
 const Choices = z.object({
   NetworkSettings: z.object({
     Networks: z.record(
@@ -201,16 +201,16 @@ const Choices = z.object({
   }),
 });
 
-/** `docker network prune` also removes networks of stopped containers, and these would not start any more. */
+/** Reattaches stopped containers, which can't start once `docker network prune` removes their network. */
 async function reconnectStopped(api: EngineApi, name: string): Promise<void> {
   const containers = await api.get("/containers/json?all=1", Containers);
   const now = await api.get(`/networks/${encodeURIComponent(name)}`, EngineNetwork);
   for (const { Id, State, NetworkSettings } of containers) {
     const former = NetworkSettings.Networks?.[name];
     if (State === "running" || former === undefined) continue;
-    if (["", now.Id].includes(former.NetworkID)) continue; // a container that never ran knows the network by its name
+    if (["", now.Id].includes(former.NetworkID)) continue; // never-started containers refer to the network by name
     const { Networks } = (await api.get(`/containers/${Id}/json`, Choices)).NetworkSettings;
-    await api.post(`/networks/${now.Id}/disconnect`, { Container: Id, Force: true }).catch(() => {}); // it is gone
+    await api.post(`/networks/${now.Id}/disconnect`, { Container: Id, Force: true }).catch(() => {}); // stale
     await api.post(`/networks/${now.Id}/connect`, { Container: Id, EndpointConfig: Networks[name] });
   }
 }

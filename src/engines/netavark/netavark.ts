@@ -5,7 +5,7 @@ import { messageOf, resolverAddress, WeftError } from "../../core/index.ts";
 import { addressesOf, attachRequest, chosenAddresses, publishedPort } from "../attach-client.ts";
 import type { PluginProcess } from "../plugin-process.ts";
 
-/** A network as Podman describes it (https://github.com/containers/netavark/blob/main/plugin-API.md). */
+/** A Podman network definition (https://github.com/containers/netavark/blob/main/plugin-API.md). */
 interface PodmanNetwork {
   readonly name: string;
   readonly internal?: boolean;
@@ -20,7 +20,7 @@ interface PodmanNetwork {
   readonly labels?: Record<string, string> | null;
 }
 
-/** What netavark sends for `setup` and `teardown`. */
+/** netavark's request for `setup` and `teardown`. */
 interface Setup {
   readonly container_id: string;
   readonly container_name: string;
@@ -40,14 +40,14 @@ interface Setup {
     readonly aliases?: string[] | null;
     readonly static_ips?: readonly string[] | null;
     readonly static_mac?: string | null;
-    /** What Podman does not know of the options in `--network NAME:OPTION=VALUE`. */
+    /** Options from `--network NAME:OPTION=VALUE` that Podman doesn't recognize. */
     readonly options?: Record<string, string> | null;
   };
 }
 
 /**
- * `weft netavark COMMAND [NETNS]`. The program `weft` in netavark's plugin folder answers `info` itself and leaves the other
- * commands of netavark's plugin protocol to this one. Returns the exit status.
+ * Implements `weft netavark COMMAND [NETNS]` and returns the exit code. The `weft` binary in netavark's
+ * plugin directory handles `info` itself and delegates all other commands here.
  */
 export async function netavark(plugin: PluginProcess, args: readonly string[]): Promise<number> {
   try {
@@ -65,8 +65,8 @@ async function perform(
   message: unknown,
   client: WeftClient,
 ): Promise<object | undefined> {
-  // The protocol says which message follows a command. Podman runs as root on this host, and the daemon checks what it gets.
-  // A schema here would load zod, which would slow each start of a container.
+  // The casts are safe: the protocol fixes each command's payload, Podman runs locally as root, and the
+  // daemon validates its input. Loading zod here would slow down every container start.
   switch (command) {
     case "create":
       return create(message as PodmanNetwork, client);
@@ -85,7 +85,7 @@ async function perform(
   }
 }
 
-/** Creates a network for `podman network create`. Returns it as Podman is to record it. */
+/** Handles `podman network create`. Returns the network definition for Podman to store. */
 async function create(network: PodmanNetwork, client: WeftClient): Promise<object> {
   refuseOtherSettings(network);
   const { name, internal = false, ipv6_enabled = false } = network;
@@ -104,18 +104,18 @@ async function create(network: PodmanNetwork, client: WeftClient): Promise<objec
     });
   } catch (error) {
     if (!isWeftError(error, "NETWORK_EXISTS")) throw error;
-    // `podman network rm` does not tell weft, so the same network may still be there.
+    // `podman network rm` doesn't notify plugins, so an identical network may still exist.
     const { Internal, IPAM } = await client.network(name);
     const isSame =
       Internal === internal &&
       subnets.every(({ Subnet }) => IPAM.Config.some((existing) => existing.Subnet === Subnet));
     if (!isSame) throw error;
   }
-  // With subnets and another IPAM driver, Podman would choose the addresses.
+  // Disable Podman's IPAM, which would otherwise allocate addresses from the subnets itself.
   return { ...network, dns_enabled: false, ipam_options: { driver: "none" } };
 }
 
-/** Throws INVALID_OPTION for a setting of `podman network create` that would have no effect. */
+/** Throws INVALID_OPTION for `podman network create` settings that weft would ignore. */
 function refuseOtherSettings({ subnets, ...network }: PodmanNetwork): void {
   const known = /^(name|id|driver|created|internal|ipv6_enabled|options|labels|subnet|gateway)$/;
   const settings = [network, ...(subnets ?? [])].flatMap((part) => Object.entries(part));

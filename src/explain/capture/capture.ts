@@ -4,14 +4,14 @@ import { addressToBytes, type Clock, parseAddress, resolverAddress } from "../..
 import { type CapturedPacket, PacketCapture } from "../../kernel/index.ts";
 import { dropsBlock, fileHeader, packetBlock } from "./pcapng.ts";
 
-/** The daemon reads so many packets or bytes in one turn, and then lets its other work go on. */
+/** Maximum packets and bytes to read before yielding to the event loop. */
 const turn = { packets: 500, bytes: 2 * 1024 * 1024 } as const;
-/** The pause while no packet waits, in ms. */
+/** Poll interval while no packets are queued. */
 const idleMs = 20;
 const dnsPort = 53;
 const resolver = addressToBytes(parseAddress(resolverAddress));
 
-/** Yields a pcapng file with the packets of a sandbox, until `signal` fires or the sandbox ends. Throws KernelError. */
+/** Streams a sandbox's packets as pcapng until it is removed or `signal` aborts. Throws KernelError. */
 export async function* capture(
   { controller, clock }: { readonly controller: Controller; readonly clock: Clock },
   sandbox: Sandbox,
@@ -50,12 +50,12 @@ function readTurn(socket: PacketCapture, resolverPort: number): Buffer[] {
   return blocks;
 }
 
-/** A packet on `lo` is seen when it leaves and when it arrives. These numbers are ARPHRD_LOOPBACK and PACKET_OUTGOING. */
+/** Loopback packets are captured twice. Matches the outgoing copy (ARPHRD_LOOPBACK, PACKET_OUTGOING). */
 function isLoopbackCopy({ from }: CapturedPacket): boolean {
   return from.readUInt16LE(8) === 772 && from.readUInt8(10) === 4;
 }
 
-/** weft leads a query to its resolver's own port. With the port that the program has used, tcpdump decodes it. */
+/** Restores port 53 on queries redirected to the embedded resolver, so tcpdump decodes them as DNS. */
 function withDnsPort(packet: CapturedPacket, resolverPort: number): CapturedPacket {
   const { data } = packet;
   const isQuery =

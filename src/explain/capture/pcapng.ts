@@ -1,14 +1,14 @@
-// The blocks of a capture file: https://datatracker.ietf.org/doc/draft-ietf-opsawg-pcapng/. All numbers are little-endian.
+// Little-endian pcapng block encoding: https://datatracker.ietf.org/doc/draft-ietf-opsawg-pcapng/
 
 import { type CapturedPacket, snapLength } from "../../kernel/index.ts";
 
 const blockTypes = { section: 0x0a0d_0d0a, interface: 1, statistics: 5, packet: 6 } as const;
-/** LINKTYPE_LINUX_SLL has the same header for all kinds of links: https://www.tcpdump.org/linktypes/LINKTYPE_LINUX_SLL.html */
+/** One header for all link types: https://www.tcpdump.org/linktypes/LINKTYPE_LINUX_SLL.html */
 const cooked = { linkType: 113, bytes: 16 } as const;
-/** The options if_name and isb_osdrop. */
+/** Option codes for if_name and isb_osdrop. */
 const optionCodes = { name: 2, drops: 7 } as const;
 
-/** Returns the beginning of a file with one interface. */
+/** Returns the section header and the description block for a single interface. */
 export function fileHeader(name: string): Buffer {
   const unknownLength = [0xffff_ffff, 0xffff_ffff];
   return Buffer.concat([
@@ -22,7 +22,7 @@ export function fileHeader(name: string): Buffer {
 }
 
 export function packetBlock({ time, from, data, length }: CapturedPacket): Buffer {
-  // struct sockaddr_ll has the same fields as the header, in another order.
+  // struct sockaddr_ll has the same fields as the SLL header, in a different order.
   const header = Buffer.alloc(cooked.bytes);
   header.writeUInt16BE(from.readUInt8(10), 0);
   header.writeUInt16BE(from.readUInt16LE(8), 2);
@@ -37,7 +37,7 @@ export function packetBlock({ time, from, data, length }: CapturedPacket): Buffe
   );
 }
 
-/** Returns a block that says how many packets are missing so far. `time` is in µs since 1970. */
+/** Returns a statistics block with the cumulative drop count. `time` is in µs since the epoch. */
 export function dropsBlock(time: number, drops: number): Buffer {
   return block(
     blockTypes.statistics,
@@ -51,7 +51,7 @@ function block(type: number, ...parts: readonly Buffer[]): Buffer {
   return Buffer.concat([words(type, body.length + 12), body, words(body.length + 12)]);
 }
 
-/** Returns an option, and the end of the options. */
+/** Encodes one option followed by the end-of-options marker. */
 function option(code: number, value: Buffer): Buffer {
   return Buffer.concat([words(code + value.length * 2 ** 16), padded(value), words(0)]);
 }
@@ -66,7 +66,7 @@ function words(...values: readonly number[]): Buffer {
   return bytes;
 }
 
-/** Returns the high and the low 32 bits. */
+/** Splits a value into its high and low 32 bits. */
 function halves(value: number): number[] {
   return [Math.floor(value / 2 ** 32), value % 2 ** 32];
 }

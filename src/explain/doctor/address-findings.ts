@@ -4,7 +4,7 @@ import { addressPart, isWeftError } from "../../core/index.ts";
 import { probesForConflicts } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 
-/** Checks the addresses of networks and sandboxes: whether any are left, and whether others use them too. */
+/** Checks for exhausted address pools and address conflicts. */
 export async function addressFindings(
   facts: Pick<HostFacts, "heldAddresses" | "link">,
   controller: Pick<Controller, "networks" | "twin">,
@@ -27,10 +27,10 @@ function fullPoolFindings(network: Network): readonly Finding[] {
   }));
 }
 
-/** How long to wait for answers of other machines, in ms. */
+/** How long to wait for replies to conflict probes. */
 const windowMs = 300;
 
-/** Asks the physical network whether another machine has the address of a sandbox. */
+/** Probes the physical network for other machines that use a container's address. */
 async function heldAddressFindings(
   facts: Pick<HostFacts, "heldAddresses" | "link">,
   network: Network,
@@ -58,7 +58,7 @@ async function heldAddressFindings(
   }));
 }
 
-/** Finds out by a dry run whether a subnet is left for another network. */
+/** Uses a dry run to check that a subnet is still available for a new network. */
 async function newNetworkFindings(controller: Pick<Controller, "twin">): Promise<readonly Finding[]> {
   const twin = await controller.twin();
   try {

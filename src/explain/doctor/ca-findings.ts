@@ -2,7 +2,7 @@ import { checkOf, type Finding } from "../../api/index.ts";
 import type { AwaitedNode, TwoAddresses } from "../../cluster/index.ts";
 import { type Id, shortId } from "../../core/index.ts";
 
-/** Returns what a replacement of the CA waits for. A stolen certificate counts until the replacement has ended. */
+/** Reports what is blocking a CA rotation. Stolen certificates stay valid until it completes. */
 export function caFindings(awaited: readonly AwaitedNode[] | undefined): readonly Finding[] {
   if (awaited === undefined) return [];
   const names = awaited.map(({ node }) => node.hostname).join(", ");
@@ -28,7 +28,7 @@ export function caFindings(awaited: readonly AwaitedNode[] | undefined): readonl
   ];
 }
 
-/** Says why a node with two addresses holds up a replacement of the CA, and what a user can do. */
+/** Explains why a node seen at two addresses blocks a CA rotation, and how to resolve it. */
 export function twoAddressesFinding(
   node: Id,
   { latest, other }: TwoAddresses,

@@ -5,7 +5,7 @@ import { pathFindings } from "./path-findings.ts";
 import { quorumFinding } from "./quorum-finding.ts";
 import { hiddenSubnetFinding, wireguardFindings } from "./wireguard-findings.ts";
 
-/** Checks this host's part in its cluster: the nodes, the quorum, the CA and the paths between the hosts. */
+/** Checks cluster health from this host: nodes, quorum, the CA, and paths between hosts. */
 export function clusterFindings({
   nodes,
   silent,

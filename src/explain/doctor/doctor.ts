@@ -27,24 +27,24 @@ import {
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
 import { arpFindings, wayInFindings } from "./way-in-findings.ts";
 
-/** The parts of a running daemon that {@link diagnose} checks. */
+/** The daemon state that {@link diagnose} checks. */
 export interface DaemonState {
   readonly controller: Controller;
   /** The name servers in the daemon's configuration. */
   readonly dns: readonly string[];
-  /** The folder of the daemon's data. */
+  /** The daemon's data directory. */
   readonly root: string;
-  /** Undefined if the host is in no cluster. */
+  /** Undefined if the host isn't in a cluster. */
   readonly cluster: NodeHealth | undefined;
   /** The result of checkTraffic(). */
   readonly traffic: readonly Finding[];
-  /** The findings about the exposed networks. */
+  /** Findings for exposed networks. */
   readonly names: readonly Finding[];
   readonly engines: readonly Engine[];
   readonly jobs: readonly FailingJob[];
 }
 
-/** Checks the host, and the networks if a daemon runs. Returns what is there and what is missing, with advice. */
+/** Runs the `weft doctor` checks on the host and, if the daemon is running, on its networks. */
 export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<readonly Finding[]> {
   const forwards =
     daemon?.controller.networks().some(({ driver }) => driver === "bridge" || driver === "overlay") ?? false;
@@ -125,7 +125,7 @@ function featureFinding({ name, available, module, neededFor }: Feature): Findin
   };
 }
 
-/** Checks the programs that `weft run` needs. Networks for namespaces of other programs work without them. */
+/** Checks for the binaries that `weft run` needs. External namespaces work without them. */
 function runtimeFindings(): readonly Finding[] {
   const check = checkOf("runtime");
   let programs: Programs;
@@ -236,7 +236,7 @@ function bridgeNetfilterFinding(facts: Pick<HostFacts, "sysctl">): Finding {
   };
 }
 
-/** With less free space than this, in bytes, weft may soon refuse changes. */
+/** Free disk space below which weft may soon start rejecting changes. */
 const littleRoom = 64 * 1024 * 1024;
 
 function diskFindings(root: string): readonly Finding[] {

@@ -13,7 +13,7 @@ const toContainer = `send at most ${floodLimit.frames} frames and ${floodLimit.b
 const toHost =
   "find the program that floods on this host, or the container that makes the host answer to a MAC address that weft has not given out";
 
-/** Reports the containers whose broadcasts and multicasts did not all reach the other nodes of a `lan` network, and this host if its own did not. */
+/** Reports containers, and this host, that exceeded the flood rate limit on a `lan` network. */
 export function floodFindings(
   facts: Pick<HostFacts, "elementsBeside">,
   controller: Pick<Controller, "networks">,

@@ -2,8 +2,9 @@ import { checkOf, type Finding } from "../../api/index.ts";
 import { type Controller, sameName } from "../../cnm/index.ts";
 
 /**
- * Reports this host's containers whose name or alias a service has too. The service wins on their network, whichever came first. Only the
- * container's host can tell, because the managers know no containers.
+ * Reports local containers whose name or alias is shadowed by a service on the same network. The service wins
+ * regardless of creation order. Only the container's host can detect this, because managers don't track
+ * containers.
  */
 export function hiddenNameFindings(
   controller: Pick<Controller, "services" | "sandboxes" | "network">,
@@ -12,7 +13,7 @@ export function hiddenNameFindings(
   return controller.sandboxes().flatMap((sandbox) =>
     sandbox.endpoints().flatMap((endpoint) => {
       const { network, aliases, join } = endpoint.record();
-      if (join?.backend !== undefined) return []; // clients of a task mean its service, also if an engine calls the task's host name an alias
+      if (join?.backend !== undefined) return []; // skip tasks: clients want the service, even if an engine adds the hostname as an alias
       const near = services.filter((service) => service.network === network);
       return [...new Set([sandbox.containerId, ...aliases])].flatMap((name): readonly Finding[] => {
         const holder = near.find(

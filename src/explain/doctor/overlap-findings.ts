@@ -13,13 +13,13 @@ import {
   parseResolvConf,
 } from "../../facts/index.ts";
 
-/** A subnet to which the host has a route, or gets one with the network's first sandbox. */
+/** A network subnet that the host has a route to, or will once a container joins. */
 export interface RoutedSubnet {
   readonly network: Network;
   readonly subnet: Prefix;
 }
 
-/** Returns the subnets that can hide addresses from the host. Networks that are meant to share addresses are left out. */
+/** Returns the subnets that could shadow host routes, skipping networks that overlap by design. */
 export function routedSubnets(networks: readonly Network[]): readonly RoutedSubnet[] {
   return networks
     .filter((network) => ["bridge", "overlay"].includes(network.driver) && network.underlay() === undefined)
@@ -27,7 +27,7 @@ export function routedSubnets(networks: readonly Network[]): readonly RoutedSubn
     .flatMap((network) => network.info().pools.map(({ pool }) => ({ network, subnet: pool })));
 }
 
-/** Reports each of the `silent` name servers that has an address of a network. */
+/** Reports unresponsive name servers whose address falls inside a network's subnet. */
 export function hiddenServerFindings(
   subnets: readonly RoutedSubnet[],
   silent: readonly string[],
@@ -44,7 +44,7 @@ export function hiddenServerFindings(
   );
 }
 
-/** Returns how a user frees the addresses of a subnet. */
+/** Returns advice on moving a network to a different subnet. */
 function adviceToMove({ network, subnet }: RoutedSubnet): string {
   const { name, driver } = network;
   if (name === "bridge")
@@ -55,8 +55,8 @@ function adviceToMove({ network, subnet }: RoutedSubnet): string {
 }
 
 /**
- * Reports networks whose subnet this host or another node has meanwhile met elsewhere, such as in another LAN or a VPN.
- * {@link hiddenServerFindings} reports a name server that is hidden already.
+ * Reports networks whose subnet now overlaps something that this host or another node uses, such as a new LAN
+ * or VPN. Name servers that are already shadowed are reported by {@link hiddenServerFindings}.
  */
 export function overlapFindings(
   facts: Pick<HostFacts, "hostRoutes" | "hostAddresses" | "resolvConf">,
@@ -72,7 +72,7 @@ export function overlapFindings(
   ];
   return subnets.flatMap((routed) => {
     const { network, subnet } = routed;
-    // Once the host has its route, the server may be one of the network's sandboxes. Only a query can tell.
+    // If the route already exists, the name server may be a container on the network. Only a query can tell.
     const isOnHost = addresses.some(({ address }) => contains(subnet, address));
     const server = isOnHost ? undefined : nameservers.find((address) => contains(subnet, address));
     const found = [
@@ -90,14 +90,14 @@ export function overlapFindings(
   });
 }
 
-/** Returns what {@link overlapFindings} would say of a network that a user has just created. */
+/** Returns the {@link overlapFindings} warnings for a newly created network. */
 export function overlapWarnings(
   facts: Pick<HostFacts, "hostRoutes" | "resolvConf">,
   network: Network,
   dns: readonly string[],
   others: NodeHealth["usedByOthers"],
 ): readonly string[] {
-  // No name server can be a sandbox of this network yet, whatever addresses the host has there.
+  // Ignore host addresses: a new network has no containers, so none of them can be the name server.
   const before = {
     hostRoutes: () => facts.hostRoutes(),
     resolvConf: () => facts.resolvConf(),
@@ -114,15 +114,15 @@ function warning(Found: string): Overlap {
   return { Level: "warning", Found };
 }
 
-/** Returns the worst overlap of a subnet with the host's routes, if there is one. */
+/** Returns the most severe overlap between a subnet and the host's routes, if any. */
 function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRoute[]): readonly Overlap[] {
   const bridge = network.info().options[bridgeOption.name];
-  // A bridge that existed before the network is not weft's, so the network's own route is among these.
+  // An adopted bridge isn't a weft link, so the network's own route has to be filtered out here.
   const routes = all.filter(({ link }) => link === undefined || link !== bridge);
   const overlapping = routes
     .filter((route) => isSpecific(route) && overlaps(subnet, route.destination))
     .toSorted((a, b) => Number(a.table === localTable) - Number(b.table === localTable));
-  // Only in the same table does the longer prefix win for sure.
+  // Longest prefix match only applies within a single routing table.
   const rival = overlapping.find(
     ({ destination, table }) => table !== mainTable || containsPrefix(subnet, destination),
   );
@@ -144,7 +144,7 @@ function describe({ destination, table, link, gateways }: HostRoute): string {
   return `a route to ${destination}${by === undefined ? "" : ` by ${by}`}${table === mainTable ? "" : ` in table ${table}`}`;
 }
 
-/** Returns one overlap for all nodes: there may be a thousand with the same name server. */
+/** Summarizes overlaps on other nodes in one finding, since a thousand may share a name server. */
 function nodeOverlaps(subnet: Prefix, nodes: NodeHealth["usedByOthers"]): readonly Overlap[] {
   const [first, ...more] = nodes.flatMap(({ hostname, taken, routed }) => {
     const prefix =

@@ -1,7 +1,7 @@
 import { checkOf, type Finding } from "../../api/index.ts";
 import type { NodePath } from "../../cluster/index.ts";
 
-/** Reports the ways to other nodes that lose large packets, or that weft cannot check. */
+/** Reports paths to other nodes that drop large packets, or whose MTU can't be measured. */
 export function pathFindings(paths: readonly NodePath[]): readonly Finding[] {
   const sizes = new Set(paths.map(({ result }) => result?.mtu));
   return [...sizes].flatMap((mtu) => {

@@ -4,7 +4,7 @@ import { familyOf, type IpAddress, isLoopback } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { isUnspecified } from "../../ports/index.ts";
 
-/** Checks whether the ports that sandboxes publish can be reached. */
+/** Checks that containers' published ports are reachable. */
 export function portFindings(
   facts: Pick<HostFacts, "hostAddresses">,
   sandboxes: readonly Pick<Sandbox, "info" | "ports">[],
@@ -12,7 +12,7 @@ export function portFindings(
   return [...sandboxes.flatMap(closedFindings), ...addressFindings(facts, sandboxes)];
 }
 
-/** Reports a sandbox whose published ports are open nowhere. */
+/** Reports a container that requested published ports but has none open. */
 function closedFindings(sandbox: Pick<Sandbox, "info" | "ports">): readonly Finding[] {
   const { containerId, ports, bindings, hostNetns } = sandbox.info();
   if (hostNetns || ports.length === 0 || bindings.length + sandbox.ports().length > 0) return [];
@@ -21,7 +21,7 @@ function closedFindings(sandbox: Pick<Sandbox, "info" | "ports">): readonly Find
   return [warning(containerId, Found, Advice)];
 }
 
-/** Checks the host's addresses on which ports are published. */
+/** Checks the host addresses that published ports are bound to. */
 function addressFindings(
   facts: Pick<HostFacts, "hostAddresses">,
   sandboxes: readonly Pick<Sandbox, "info">[],

@@ -1,7 +1,7 @@
 import { checkOf, type Finding } from "../../api/index.ts";
 import type { Quorum } from "../../cluster/index.ts";
 
-/** Says how many managers the cluster may lose, and what to do if that is too few. */
+/** Reports how many manager failures the cluster can tolerate, with advice if quorum is at risk. */
 export function quorumFinding({ voters, needed, silent, joining, leadership }: Quorum): Finding {
   const answering = voters - silent.length;
   const count = `${answering} of ${voters} managers ${answering === 1 ? "answers" : "answer"}`;
@@ -16,7 +16,8 @@ export function quorumFinding({ voters, needed, silent, joining, leadership }: Q
     Advice,
   });
   const names = silent.join(", ");
-  // A worker cannot tell a lost quorum from its own lost connection, and a restore beside living managers splits the cluster.
+  // A worker can't distinguish lost quorum from a partition, and restoring while managers are up causes split
+  // brain.
   if (answering < needed && leadership === undefined)
     return finding(
       "problem",

@@ -4,7 +4,7 @@ import { type Family, isLinkLocal } from "../../core/index.ts";
 import { type HostFacts, isForwarding, parseResolvConf, type WayOut } from "../../facts/index.ts";
 import { hiddenServerFindings, type RoutedSubnet } from "./overlap-findings.ts";
 
-/** Checks whether the host itself has a way to the Internet: without it, its sandboxes have none either. */
+/** Checks the host's route to the Internet, which its containers depend on. */
 export function wayOutFindings(facts: Pick<HostFacts, "wayOut" | "downLinks">): readonly Finding[] {
   const families = [4, 6] as const;
   const findings = families.flatMap((family) => {
@@ -37,7 +37,7 @@ function wayOutFinding(family: Family, { link, gateway, source }: WayOut): Findi
   const check = checkOf("egress", `IPv${family}`);
   const problem = (Found: string, Advice: string): Finding => ({ ...check, Level: "problem", Found, Advice });
   const { name, kind, ours, running } = link;
-  // A bridge of weft may lead to a router. The host's end of a sandbox's interface never does.
+  // A default route over a weft bridge can be valid, but one over a container's veth never is.
   if (ours && (kind === "veth" || gateway === undefined))
     return problem(
       `${name}, which belongs to weft: another program has made a default route there, so the host reaches nothing outside`,
@@ -62,8 +62,8 @@ function wayOutFinding(family: Family, { link, gateway, source }: WayOut): Findi
 }
 
 /**
- * Reports the links on which forwarding is off although the host forwards. Only IPv4 has such a switch for each link. weft repairs it
- * only on its own bridges: on another link, the host's owner may have meant it.
+ * Reports links with IPv4 forwarding disabled while it is enabled globally. IPv6 has no equivalent per-link
+ * switch. weft repairs this only on its own bridges, because elsewhere it may be intentional.
  */
 export function linkForwardingFindings(
   facts: Pick<HostFacts, "sysctl" | "linksWithoutForwarding">,
@@ -78,7 +78,7 @@ export function linkForwardingFindings(
   }));
 }
 
-/** Reports tables of the kernel that are nearly full. The kernel drops packets when they are full. */
+/** Reports kernel tables that are nearly full, since a full table causes packet drops. */
 export function tableFindings(facts: Pick<HostFacts, "kernelTables">): readonly Finding[] {
   return facts
     .kernelTables()
@@ -91,9 +91,7 @@ export function tableFindings(facts: Pick<HostFacts, "kernelTables">): readonly 
     }));
 }
 
-/**
- * Asks the name servers that sandboxes use for names outside: `dns` of weft's configuration, or else those of the host.
- */
+/** Checks the upstream name servers: `dns` from weft's configuration, or else the host's. */
 export async function nameserverFindings(
   facts: Pick<HostFacts, "resolvConf">,
   dns: readonly string[],
@@ -113,7 +111,7 @@ export async function nameserverFindings(
         Advice: `add a name server there, or set "dns" in weft's configuration`,
       },
     ];
-  // Node's resolver ignores the interface of a link-local address, so it cannot ask such a server.
+  // Node's resolver ignores zone IDs, so it can't query link-local servers.
   const asked = servers.filter((server) => !server.includes("%"));
   if (asked.length === 0)
     return [{ ...check, Level: "note", Found: `cannot check ${servers.join(", ")}: link-local`, Advice: "" }];
@@ -140,9 +138,9 @@ export async function nameserverFindings(
   ];
 }
 
-/** Whether a name server answers, even if with an error. Each knows localhost, without asking others (RFC 6761 §6.3). */
+/** Whether a name server responds at all. Resolving localhost needs no recursion (RFC 6761 §6.3). */
 async function doesAnswer(server: string): Promise<boolean> {
-  const resolver = new Resolver({ timeout: 500, tries: 3 }); // doubles the time with each try
+  const resolver = new Resolver({ timeout: 500, tries: 3 }); // timeout doubles on each retry
   try {
     resolver.setServers([server]);
     await resolver.resolve4("localhost");

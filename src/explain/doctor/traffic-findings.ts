@@ -7,7 +7,7 @@ import { Services } from "../../services/index.ts";
 import { lossFindings } from "../probes/losses.ts";
 import type { NodeProber } from "../probes/node-prober.ts";
 
-/** Probes the other nodes, and reports what keeps clients from servers. A manager also reports the services. */
+/** Probes the other nodes and reports connectivity problems. On a manager, also checks services. */
 export async function checkTraffic({
   node,
   prober,
@@ -37,7 +37,7 @@ export async function checkTraffic({
   ];
 }
 
-/** Reports the containers whose servers do not listen where their published ports lead. The manager reports those of services. */
+/** Reports standalone containers that aren't listening on their published ports. */
 function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
   return sandboxes.flatMap((sandbox) => {
     const { why, isSilent, isReady } = deafness(
@@ -45,7 +45,7 @@ function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
       sandbox.endpoints(),
       listenersIn(sandbox.key),
     );
-    // A container that listens nowhere may still be starting.
+    // A container with no listening sockets may still be starting.
     return why === ""
       ? []
       : {

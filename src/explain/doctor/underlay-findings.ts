@@ -3,15 +3,15 @@ import type { Controller } from "../../cnm/index.ts";
 import type { Underlay } from "../../drivers/index.ts";
 import type { HostFacts, Platform, WireLink } from "../../facts/index.ts";
 
-/** A network that meets a physical segment. */
+/** A network attached to a physical segment. */
 export interface UnderlayNetwork {
   readonly name: string;
   readonly underlay: Underlay;
-  /** True if a sandbox is connected to the network. */
+  /** True if any container is connected to the network. */
   readonly joined: boolean;
 }
 
-/** Returns the controller's networks that meet a physical segment. */
+/** Returns the networks that are attached to a physical segment. */
 export function underlayNetworksOf(controller: Pick<Controller, "networks">): readonly UnderlayNetwork[] {
   return controller.networks().flatMap((network) => {
     const underlay = network.underlay();
@@ -20,13 +20,9 @@ export function underlayNetworksOf(controller: Pick<Controller, "networks">): re
   });
 }
 
-/** The facts that the checks need. */
 export type UnderlayFacts = Pick<HostFacts, "wireLink" | "hardwareLinks" | "platform">;
 
-/**
- * Checks the physical segment of each network that meets one. If there is no such network, reports what would hinder
- * one.
- */
+/** Checks each network's physical segment. If there are none, reports obstacles to using one. */
 export function underlayFindings(
   facts: UnderlayFacts,
   networks: readonly UnderlayNetwork[],
@@ -36,7 +32,7 @@ export function underlayFindings(
   return networks.flatMap((network) => networkFindings(facts, platform, network));
 }
 
-/** Reports only obstacles, because the user may never create such a network. */
+/** Reports only potential obstacles, since the user may never create an underlay network. */
 function candidateFindings(facts: UnderlayFacts, platform: Platform | undefined): readonly Finding[] {
   const links = facts.hardwareLinks().flatMap((name) => facts.wireLink(name) ?? []);
   const wireless = links.filter(hasOneMacAddress);
@@ -113,8 +109,8 @@ function linkCheck({ name, up, running }: WireLink): Check {
 }
 
 /**
- * Returns true if the access point accepts only the station's own MAC address: its frames have three addresses, and so
- * no room for another sender (IEEE 802.11, To DS).
+ * Whether this is a Wi-Fi station in 3-address mode. Its frames have no field for a separate source MAC, so
+ * the access point accepts only the station's own (IEEE 802.11, To DS).
  */
 function hasOneMacAddress({ wireless }: WireLink): boolean {
   if (wireless === undefined || wireless.role === "access point") return false;
@@ -145,10 +141,10 @@ function wirelessCheck(link: WireLink, { sharesMac }: Underlay): readonly Check[
 }
 
 interface PlatformRules {
-  /** What happens to frames from MAC addresses that the platform did not assign. */
+  /** How the platform treats frames from MAC addresses it didn't assign. */
   readonly macs: string;
   readonly forMacs: string;
-  /** What happens to packets from IP addresses that the platform did not assign. Absent if they pass. */
+  /** How the platform treats packets from IP addresses it didn't assign. Unset if it allows them. */
   readonly addresses?: string;
   readonly forAddresses?: string;
 }
@@ -156,7 +152,7 @@ interface PlatformRules {
 const dropsMacs = "its network drops frames from MAC addresses that it did not assign";
 const dropsAddresses = "its network drops packets from addresses that it did not assign to the interface";
 
-/** How platforms filter what sandboxes send, according to their documentation. */
+/** Documented anti-spoofing behavior of cloud providers and hypervisors. */
 const platformRules: Readonly<Record<Platform, PlatformRules>> = {
   "Amazon EC2": {
     macs: dropsMacs,

@@ -4,8 +4,9 @@ import type { HostFacts } from "../../facts/index.ts";
 import type { RoutedSubnet } from "./overlap-findings.ts";
 
 /**
- * Asks the kernel whether the host still sends to each network's sandboxes by the network's bridge. The kernel made that route, so the
- * reconciler does not keep it. A VPN that takes all traffic can also win over it, by a rule before the table `main`.
+ * Checks that the host still routes to each network's containers via its bridge. The kernel creates that
+ * route, so the reconciler doesn't manage it. A full-tunnel VPN can also override it with a rule that
+ * precedes the `main` table.
  */
 export function wayInFindings(
   facts: Pick<HostFacts, "addressesOn" | "linkTo">,
@@ -18,7 +19,7 @@ export function wayInFindings(
       .find((one) => contains(subnet, one));
     if (address === undefined) return [];
     const bridge = network.status().interfaceName;
-    // Some networks leave the host out on purpose. `weft drift` reports an address that is missing by accident.
+    // Some networks deliberately have no host address. `weft drift` reports one that is missing by accident.
     if (bridge === undefined || !facts.addressesOn(bridge).some((own) => contains(subnet, addressPart(own))))
       return [];
     const link = facts.linkTo(address);
@@ -34,13 +35,15 @@ export function wayInFindings(
   });
 }
 
-/** With this value of `arp_ignore`, Linux answers no ARP request (https://docs.kernel.org/networking/ip-sysctl.html). */
+/**
+ * The `arp_ignore` value that disables all ARP replies (https://docs.kernel.org/networking/ip-sysctl.html).
+ */
 const answersNoArp = 8;
 
-/** The bridge by which Docker's containers with published ports leave weft's networks. */
+/** The bridge that Docker containers with published ports use as their gateway. */
 const dockerBridge = "docker_gwbridge";
 
-/** Reports the networks whose sandboxes cannot find the host's MAC address. The larger of the values of `all` and the link counts. */
+/** Reports bridges where the host ignores ARP. Linux uses the max of the `all` and per-link values. */
 export function arpFindings(
   facts: Pick<HostFacts, "sysctl">,
   subnets: readonly RoutedSubnet[],

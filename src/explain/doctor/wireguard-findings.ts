@@ -6,10 +6,10 @@ import { formatSocketAddress } from "../../ports/index.ts";
 
 const check = checkOf("cluster-wireguard");
 
-/** What to do about a firewall that drops packets after WireGuard has decrypted them. */
+/** Advice for when a firewall drops packets after WireGuard has decrypted them. */
 export const openLinkAdvice = `let the firewalls of both nodes accept all that comes from the link ${wireguardLink}, for example by ufw allow in on ${wireguardLink}`;
 
-/** Says how this node reaches the others by WireGuard, and why it does not reach some. `isManager` is about this node. */
+/** Reports WireGuard connectivity to each peer. `isManager` refers to the local node. */
 export function wireguardFindings(peers: readonly PeerStatus[], isManager = false): readonly Finding[] {
   const reached = peers.filter(({ isUp }) => isUp);
   const relayed = reached.flatMap(({ node, relay }) =>
@@ -25,7 +25,7 @@ export function wireguardFindings(peers: readonly PeerStatus[], isManager = fals
   ];
 }
 
-/** The others refuse a removed node's key. So no manager behind a NAT can tell it of its removal. */
+/** Peers reject a removed node's key, so managers behind NAT can't notify it of its removal. */
 const maybeRemoved: Finding = {
   ...check,
   Level: "note",
@@ -33,7 +33,7 @@ const maybeRemoved: Finding = {
   Advice: "if weft node ls on a manager lacks it, run weft cluster leave --force here",
 };
 
-/** Returns the finding for a subnet of the host that overlaps the cluster's subnet for WireGuard. */
+/** Returns the finding for a host subnet that overlaps the cluster's WireGuard subnet. */
 export function hiddenSubnetFinding(subnet: Prefix): Finding {
   return {
     ...check,

@@ -22,20 +22,20 @@ import { type Loss, lossesOf, pairOf } from "../probes/losses.ts";
 import { troubleTable } from "../probes/records.ts";
 import type { EventLog } from "./event-log.ts";
 
-/** What events tell of a record. A change of `action` is an event, and so is a change of `settings`, which is called `update`. */
+/** A record snapshot. A new `action` emits that event, and changed `settings` emit `update`. */
 interface View {
   readonly id: string;
   readonly name: string;
   readonly action?: string | undefined;
   readonly settings?: Readonly<Record<string, string>>;
-  /** They go with an action. */
+  /** Attributes attached to the `action` event. */
   readonly details?: Readonly<Record<string, string>>;
 }
 
-/** What a record's beginning and its end are called. Without them, only its changes are events. */
+/** Event names for a record's creation and deletion. If unset, only changes emit events. */
 type Life = { readonly begins?: string; readonly ends?: string };
 
-/** Returns the feature by which a manager tells the history of its cluster, as events and in its log. */
+/** Returns the cluster feature that makes managers emit and log cluster events. */
 export function clusterHistory(
   describe: (loss: Loss) => string,
   events: Pick<EventLog, "add">,
@@ -44,14 +44,14 @@ export function clusterHistory(
   const emit = (event: NewEvent) => {
     const { Type, Action, Actor } = event;
     events.add(event);
-    // The log lasts longer than the events. Tasks would fill it.
+    // Also log the event, since logs are retained longer. Task events are too noisy for that.
     if (Type !== "task")
       log.info({ component: "cluster", [Type]: Actor.Name, ...Actor.Attributes }, `${Type} ${Action}`);
   };
   return { tables: [], watchRecords: ({ store }) => followClusterChanges(store, describe, emit) };
 }
 
-/** Turns the changes of a manager's records into events, until the returned function is called. Every manager tells the same. */
+/** Emits an event for each store change until unsubscribed. All managers emit the same events. */
 function followClusterChanges(
   store: Store,
   describe: (loss: Loss) => string,
@@ -128,7 +128,7 @@ function serviceView({ id, spec, version, update }: ServiceRecord): View {
   };
 }
 
-/** The states that every task passes in a moment are no events. */
+/** Suppresses events for the transient states that every task passes through. */
 function taskView(task: TaskRecord, node: string): View {
   const { id, name } = task;
   const { state, message } = task.status;
@@ -172,7 +172,7 @@ function eventsOf(
   ];
 }
 
-/** A loss is one event, although the nodes find its direction a moment later. */
+/** Emits one event per packet loss incident, even though its direction is determined later. */
 function followLosses(store: Store, tell: (action: string, loss: Loss) => void): Unsubscribe {
   const read = () => new Map(lossesOf(troubleTable.list(store)).map((loss) => [pairOf(loss), loss]));
   let known = read();

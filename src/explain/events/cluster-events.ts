@@ -4,7 +4,7 @@ import { answers, type ClusterNode, question } from "../../cluster/index.ts";
 import { type Clock, newId, parseTime, type Random, timeText, waitUntil } from "../../core/index.ts";
 import { type EventLog, eventFilter, isOfCluster, withNode } from "./event-log.ts";
 
-/** Asks a node for the events of its own host. The item `null` says that it has sent all earlier ones. */
+/** RPC that streams a node's local events. A `null` item marks the end of the backlog. */
 const eventsQuestion = question({
   name: "events",
   body: z.object({ reader: z.string(), since: z.string(), filters: Filters }),
@@ -13,14 +13,13 @@ const eventsQuestion = question({
     .nullable(),
 });
 
-/** How long a reader waits for the earlier events of the other nodes, in ms. */
+/** How long to wait for other nodes to send their event backlog. */
 const earlierMs = 3000;
-/** While so many bytes of events wait for a reader, the nodes have to wait too. They look again after some ms. */
+/** Backpressure: producers pause, polling at this interval, while the buffer exceeds this size. */
 const mostWaiting = { bytes: 16_000_000, everyMs: 50 } as const;
-/** A host remembers for so many readers how far they have got. */
+/** Maximum number of readers whose stream position a host remembers. */
 const mostReaders = 64;
 
-/** The parts of a daemon that the events of a cluster need. */
 export interface EventParts {
   readonly node: Pick<ClusterNode, "questions" | "records" | "manager">;
   readonly events: EventLog;
@@ -28,16 +27,16 @@ export interface EventParts {
   readonly random: Random;
 }
 
-/** Lets this host send its events to a manager. */
+/** Registers the RPC handler that streams this host's events to a manager. */
 export function answerEvents({ node, events }: EventParts): void {
-  // A host that leaves its cluster and joins again gets the open questions once more.
+  // Track each reader's position, because a host that rejoins the cluster receives open requests again.
   const lastSent = new Map<string, string>();
   node.questions.answer(eventsQuestion, async ({ reader, since: first, filters }, signal, send) => {
     const since = lastSent.get(reader) ?? first;
     lastSent.set(reader, since);
     for (const old of [...lastSent.keys()].slice(0, -mostReaders)) lastSent.delete(old);
     const hostname = node.questions.hostnameOf(node.questions.own);
-    // If a batch cannot be posted, `signal` ends this loop. So the error of `send(null)` is not needed.
+    // Errors from `send(null)` can be ignored, because a failed send aborts `signal` and ends this loop.
     for await (const event of events.follow(
       { since, filters, signal },
       { hostname, onWait: () => void send(null).catch(() => {}) },
@@ -50,8 +49,8 @@ export function answerEvents({ node, events }: EventParts): void {
 }
 
 /**
- * Yields this manager's events together with those of all other nodes. The earlier ones come in the order of their times. Throws as
- * EventLog.follow() does, and before the first item is asked for.
+ * Merges this manager's events with those of all other nodes. Past events are sorted by time. Throws the same
+ * errors as EventLog.follow(), synchronously rather than on first iteration.
  */
 export function clusterEvents(parts: EventParts, query: EventQuery): AsyncIterable<Event> {
   const { node, events, clock } = parts;
@@ -101,12 +100,12 @@ async function* merged(
     for await (const event of own) await add(event);
   };
   let isOver = false;
-  // The other nodes' events never end by themselves, so only their error counts.
+  // Only the local stream ends the merge normally. Remote streams can end it only with an error.
   const reading = Promise.race([readOwn(), readOthers().then(() => new Promise(() => {}))]).finally(() => {
     isOver = true;
     wake();
   });
-  reading.catch(() => {}); // it is awaited below
+  reading.catch(() => {}); // awaited below
   try {
     await waitUntil(clock, { withinMs: earlierMs, everyMs: 10 }, () => awaited.size === 0 || signal.aborted);
     waiting.sort((a, b) => Date.parse(a.Time) - Date.parse(b.Time));
@@ -126,7 +125,7 @@ async function* merged(
   }
 }
 
-/** Returns the events of another node as a reader gets them. The node may lie, so the filters count here once more. */
+/** Prepares a remote node's events for the reader. Reapplies filters, since the node is untrusted. */
 function wantedOf(
   items: readonly (Event | null)[],
   hostname: string,
@@ -138,7 +137,8 @@ function wantedOf(
         event !== null && Date.parse(event.Time) <= until ? withNode(event, hostname) : [],
       )
       .filter(eventFilter(filters))
-      // An id works as `since` only on its own node, and a time on all. Several events may share a millisecond.
+      // Event IDs are node-local, so use a timestamp as the cursor. Subtract 1 ms because events can share
+      // one.
       .map((event) => ({ ...event, Id: timeText(Date.parse(event.Time) - 1) }))
   );
 }

@@ -13,7 +13,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 
-/** The number of events that are kept, so that clients can continue after a break. */
+/** Number of events retained so that clients can resume after a disconnect. */
 const maxEvents = 10_000;
 
 const filterKeys: FilterKeys<Event> = {
@@ -36,8 +36,8 @@ const filterKeys: FilterKeys<Event> = {
 };
 
 /**
- * Returns an id that distinguishes the events of one run of the daemon: 12 hexadecimal digits, at least one of them a
- * letter. Digits alone would look like a time.
+ * Returns an ID for this daemon run: 12 hex digits with at least one letter, so that an event ID can't be
+ * mistaken for a timestamp.
  */
 export function newRunId(random: Random): string {
   for (;;) {
@@ -46,31 +46,31 @@ export function newRunId(random: Random): string {
   }
 }
 
-/** Returns whether an event passes some filters. Throws INVALID_OPTION. */
+/** Compiles `filters` into a predicate. Throws INVALID_OPTION. */
 export function eventFilter(filters: EventQuery["filters"]): (event: Event) => boolean {
   return filterBy(filters, filterKeys);
 }
 
-/** Whether an event comes from the managers' records. The other events are those of one host. */
+/** Whether an event is cluster-scoped (from the managers' store) rather than local to a host. */
 export function isOfCluster({ Type }: Pick<Event, "Type">): boolean {
   return Type === "node" || Type === "service" || Type === "task" || Type === "cluster";
 }
 
-/** What a reader of a whole cluster needs. */
+/** Options for reading the log as part of a cluster-wide event stream. */
 interface ClusterReading {
-  /** It becomes the attribute `node` of the host's own events. */
+  /** Added to local events as the `node` attribute. */
   readonly hostname: string;
-  /** Called once, when all earlier events have been read. */
+  /** Called once, when the backlog has been read. */
   readonly onWait?: () => void;
 }
 
-/** The latest events of this run of the daemon. Clients can follow it. */
+/** In-memory log of the daemon's recent events, which clients can follow. */
 export class EventLog {
   readonly #clock: Pick<Clock, "now" | "sleep">;
-  /** The result of {@link newRunId}. An event's id is this id, a dot and a number. */
+  /** From {@link newRunId}. Event IDs have the form `<run>.<sequence number>`. */
   readonly #run: string;
   readonly #events: Event[] = [];
-  /** The number of the first event that is kept. */
+  /** Sequence number of the oldest retained event. */
   #first = 1;
   readonly #readers = new Set<() => void>();
 
@@ -97,9 +97,9 @@ export class EventLog {
   }
 
   /**
-   * Yields the events after `since` that pass the filters, and then new events until `signal` fires or the time `until`
-   * is reached. Throws INVALID_OPTION for an invalid filter, time or id. Throws EVENTS_LOST if events after `since` are
-   * no longer kept, or if the reader falls so far behind.
+   * Yields matching events after `since`, then follows new ones until `signal` aborts or `until` is reached.
+   * Throws INVALID_OPTION for an invalid filter, time or ID. Throws EVENTS_LOST if `since`, or a slow reader,
+   * falls behind the oldest retained event.
    */
   follow({ since, until, filters, signal }: EventQuery, cluster?: ClusterReading): AsyncIterable<Event> {
     const passes = eventFilter(filters);
@@ -108,7 +108,7 @@ export class EventLog {
     return this.#read(from, passes, end, signal, cluster);
   }
 
-  /** Returns a time before all events that may follow `since`, in ms since 1970. Throws as {@link follow} does. */
+  /** Converts `since` to an epoch time in ms that skips no events. Throws like {@link follow}. */
   timeOf(since: string): number {
     if (idParts(since) === undefined) return parseTime("since", since, this.#clock.now());
     const event = this.#events[Math.max(0, this.#after(since) - 1 - this.#first)];
@@ -140,7 +140,7 @@ export class EventLog {
     }
   }
 
-  /** Resolves when there is a new event, when the time `end` is reached, or when `signal` fires. */
+  /** Resolves on a new event, at time `end`, or when `signal` aborts. */
   async #wait(end: number | undefined, signal: AbortSignal): Promise<void> {
     const waiting = new AbortController();
     const woken = new Promise<void>((resolve) => {
@@ -158,11 +158,11 @@ export class EventLog {
     waiting.abort();
   }
 
-  /** Returns the number of the first event after an id or a time. */
+  /** Returns the sequence number of the first event after an event ID or timestamp. */
   #after(since: string): number {
     const id = idParts(since);
     if (id !== undefined) {
-      if (id.run !== this.#run) return this.#first; // the id is from an earlier run, so all events are newer
+      if (id.run !== this.#run) return this.#first; // the ID is from an earlier run, so all events are newer
       if (id.number + 1 < this.#first) throw eventsLost();
       return id.number + 1;
     }
@@ -172,13 +172,13 @@ export class EventLog {
   }
 }
 
-/** Returns undefined for a text that is no event's id. */
+/** Parses an event ID. Returns undefined if `text` isn't one. */
 function idParts(text: string): { readonly run: string; readonly number: number } | undefined {
   const [, run, number] = /^([0-9a-z-]+)\.([0-9]+)$/.exec(text) ?? [];
   return run === undefined || /^[0-9]+$/.test(run) ? undefined : { run, number: Number(number) };
 }
 
-/** Returns an event with the name of the node on which it happened. */
+/** Returns a copy of the event with its `node` attribute set. */
 export function withNode(event: Event, node: string): Event {
   return { ...event, Actor: { ...event.Actor, Attributes: { ...event.Actor.Attributes, node } } };
 }
@@ -187,12 +187,12 @@ function isActor({ Id, Name }: Event["Actor"], value: string): boolean {
   return Name === value || (value !== "" && Id.startsWith(value));
 }
 
-/** Returns the error for a reader that is too far behind. */
+/** Returns the error for a reader that has fallen too far behind. */
 function eventsLost(): WeftError {
   return new WeftError("EVENTS_LOST", `events were lost: the daemon keeps only the last ${maxEvents}`);
 }
 
-/** Reports an event of the controller in the daemon's log, and as an event of the host. */
+/** Logs a controller event and emits it as a host event. */
 export function reportControllerEvent(
   event: ControllerEvent,
   log: DaemonLog,
@@ -205,7 +205,7 @@ export function reportControllerEvent(
   add({ Type: "host", Action: event.event, Actor: { Id: "", Name: what, Attributes: facts } });
 }
 
-/** How much a "repaired" event lists. A program that deletes a thousand links should not fill the log. */
+/** Maximum objects listed in a "repaired" event, so that a mass deletion doesn't flood the log. */
 const maxListed = 10;
 
 function factsOf(event: ControllerEvent): Readonly<Record<string, string>> {

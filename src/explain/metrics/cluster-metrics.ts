@@ -6,7 +6,7 @@ import { portText } from "../probes/losses.ts";
 import type { NodeProber } from "../probes/node-prober.ts";
 import { counter, gauge, type MetricValue } from "./metrics.ts";
 
-/** Returns the metrics of a host's part in its cluster. A manager adds those of the whole cluster. */
+/** Returns this node's cluster metrics. Managers also report cluster-wide metrics. */
 export function clusterMetrics(
   node: ClusterNode,
   prober: Pick<NodeProber, "peers" | "losses">,

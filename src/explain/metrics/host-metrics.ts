@@ -5,7 +5,7 @@ import type { Jobs } from "../../core/index.ts";
 import { trafficOfContainers } from "../stats/container-stats.ts";
 import { counter, gauge, type MetricValue } from "./metrics.ts";
 
-/** The parts of a daemon that count something. */
+/** The daemon components that provide metrics. */
 export interface MeasuredParts {
   readonly controller: Controller;
   readonly registry: Pick<ContainerRegistry, "all">;
@@ -13,7 +13,6 @@ export interface MeasuredParts {
   readonly jobs: Pick<Jobs, "failing">;
 }
 
-/** Returns the current metrics of a host. */
 export async function hostMetrics({
   controller,
   registry,
@@ -34,7 +33,7 @@ export async function hostMetrics({
         },
       ),
     ),
-    // Without a sample, a sum over the jobs would have no value while all is well.
+    // Always emit a zero sample, so that sum() returns 0 rather than no data when no job is failing.
     gauge("jobs_failing", jobsHelp, 0, { component: "", name: "" }),
     ...jobs.failing().map(({ component, name }) => gauge("jobs_failing", jobsHelp, 1, { component, name })),
     counter(

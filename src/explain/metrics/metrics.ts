@@ -1,9 +1,9 @@
 import type * as Prometheus from "prom-client";
 
-/** Returns the current values that the parts of weft count. */
+/** Collects the current metric values from the daemon's components. */
 type MetricSource = () => Promise<readonly MetricValue[]>;
 
-/** The value of one metric, with its labels. `name` has no prefix. */
+/** One metric sample with its labels. `name` excludes the `weft_` prefix. */
 export interface MetricValue {
   readonly name: string;
   readonly help: string;
@@ -14,19 +14,18 @@ export interface MetricValue {
 
 type Labels = Readonly<Record<string, string>>;
 
-/** Returns a value that only grows, until its part is restarted. */
+/** Creates a counter sample. The value may reset when its component restarts. */
 export function counter(name: string, help: string, value: number, labels: Labels = {}): MetricValue {
   return { name, help, counter: true, value, labels };
 }
 
-/** Returns a value that can rise and fall. */
 export function gauge(name: string, help: string, value: number, labels: Labels = {}): MetricValue {
   return { name, help, counter: false, value, labels };
 }
 
 /**
- * The daemon's metrics. All names begin with `weft_`. Their library is loaded when it is needed: that takes 40 ms, which
- * would delay the daemon's start.
+ * The daemon's Prometheus metrics, prefixed with `weft_`. prom-client is loaded lazily, because importing it
+ * would add 40 ms to startup.
  */
 export class DaemonMetrics {
   readonly #source: MetricSource;
@@ -36,13 +35,13 @@ export class DaemonMetrics {
     this.#source = source;
   }
 
-  /** Loads the library. {@link observe} and {@link text} do this too. */
+  /** Loads prom-client. Called automatically by {@link observe} and {@link text}. */
   load(): Promise<LoadedMetrics> {
     this.#loaded ??= import("prom-client").then((library) => new LoadedMetrics(library, this.#source));
     return this.#loaded;
   }
 
-  /** Records an operation with its duration and its outcome, `ok` or an error code. */
+  /** Records an operation's duration and outcome (`ok` or an error code). */
   observe(operation: string, outcome: string, seconds: number): void {
     this.load().then(
       (metrics) => metrics.observe(operation, outcome, seconds),
@@ -50,16 +49,16 @@ export class DaemonMetrics {
     );
   }
 
-  /** Returns all metrics in Prometheus' text format. */
+  /** Returns all metrics in the Prometheus text format. */
   async text(): Promise<string> {
     return (await this.load()).text();
   }
 }
 
-/** What a part has last counted, and the sum over all its runs. */
+/** A counter's last raw value and its total across component restarts. */
 type Count = { readonly value: number; readonly total: number };
 
-/** The metrics, with the loaded library. */
+/** The metrics registry, created once prom-client has loaded. */
 class LoadedMetrics {
   readonly #prometheus: typeof Prometheus;
   readonly #registry: Prometheus.Registry;
@@ -74,7 +73,7 @@ class LoadedMetrics {
     this.#registry = new Registry();
     const registers = [this.#registry];
     collectDefaultMetrics({ register: this.#registry, prefix: "weft_" });
-    // These are gauges with the names of counters, which promtool refuses. The same figures remain by type.
+    // promtool rejects these gauges for their `_total` suffix. The per-type variants have the same data.
     for (const what of ["handles", "requests", "resources"])
       this.#registry.removeSingleMetric(`weft_nodejs_active_${what}_total`);
     this.#operations = new Histogram({
@@ -93,7 +92,7 @@ class LoadedMetrics {
 
   async text(): Promise<string> {
     const figures = await this.#figures();
-    // A metric must not keep the labels of something that is gone, such as a container, or a job that works again.
+    // Reset to drop stale series, such as those of a removed container or a job that has recovered.
     for (const metric of this.#gauges.values()) metric.reset();
     const last = this.#counted;
     this.#counted = new Map();
@@ -101,10 +100,7 @@ class LoadedMetrics {
     return this.#registry.metrics();
   }
 
-  /**
-   * Other parts of weft keep their own counters, which begin at 0 when the part is restarted. So only the increase is
-   * added here.
-   */
+  /** Component counters reset on restart, so accumulate deltas to keep exported counters monotonic. */
   #set({ name, help, counter, value, labels = {} }: MetricValue, counted: ReadonlyMap<string, Count>): void {
     const { Counter, Gauge } = this.#prometheus;
     const full = `weft_${name}`;

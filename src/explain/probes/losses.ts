@@ -4,16 +4,16 @@ import type { Id } from "../../core/index.ts";
 import { openLinkAdvice } from "../doctor/wireguard-findings.ts";
 import type { Channel, TroubleReport } from "./records.ts";
 
-/** Traffic between two nodes that does not arrive. */
+/** Packet loss on one channel between two nodes. */
 export interface Loss {
   readonly from: Id;
   readonly to: Id;
   readonly channel: Channel;
-  /** False if both directions are lost, or if the nodes do not know yet which one is. */
+  /** False if both directions fail, or if the failing direction isn't known yet. */
   readonly isDirected: boolean;
 }
 
-/** Puts the nodes' reports together. One node that knows the direction is enough. */
+/** Merges the nodes' reports. A report with a known direction supersedes one without. */
 export function lossesOf(reports: readonly TroubleReport[]): readonly Loss[] {
   const all = reports.flatMap(({ reporter, troubles }) =>
     troubles.map(({ peer, channel, direction }): Loss => {
@@ -31,14 +31,14 @@ export function lossesOf(reports: readonly TroubleReport[]): readonly Loss[] {
   return [...new Map(known.map((loss) => [`${loss.from} ${loss.to} ${loss.channel}`, loss])).values()];
 }
 
-/** Returns a key that is the same for both directions. */
+/** Returns a direction-independent key for a loss. */
 export function pairOf({ from, to, channel }: Loss): string {
   return `${[from, to].sort().join(" ")} ${channel}`;
 }
 
 type Names = Pick<NodeRecords, "node" | "fabric" | "member">;
 
-/** Returns a channel as the rules of a firewall name it: `4789/udp`. */
+/** Formats a channel as a firewall port, such as `4789/udp`. */
 export function portText({ fabric, member }: Names, channel: Channel): string {
   const { dataPort = 0, gossipPort = 0 } = fabric ?? {};
   return {
@@ -52,7 +52,7 @@ export function portText({ fabric, member }: Names, channel: Channel): string {
   }[channel];
 }
 
-/** Returns `4789/udp from node1 to node3 is lost`. */
+/** Describes a loss for the user, naming the port and both nodes. */
 export function lossText(names: Names, { from, to, channel, isDirected }: Loss): string {
   const ends = [from, to].map((id) => names.node(id)?.hostname ?? id);
   return `${portText(names, channel)} ${isDirected ? `from ${ends.join(" to ")}` : `between ${ends.sort().join(" and ")}`} is lost`;
@@ -60,7 +60,7 @@ export function lossText(names: Names, { from, to, channel, isDirected }: Loss):
 
 const open = "open it in the firewalls on both nodes and between them";
 
-/** What a loss does, and what to do about it. */
+/** The impact of losing each channel, and how to fix it. */
 const lossAdvice = (fix: string): Readonly<Record<Channel, string>> => ({
   tunnel: `containers on these nodes do not reach each other: ${fix}; a trace between two of their containers names the rule`,
   "tunnel TCP":
@@ -72,7 +72,7 @@ const lossAdvice = (fix: string): Readonly<Record<Channel, string>> => ({
   manager: `the node gets no tasks and no networks from this manager: ${fix}`,
 });
 
-/** Returns losses as problems. */
+/** Converts losses to `weft doctor` findings. */
 export function lossFindings(names: Names, losses: readonly Loss[]): readonly Finding[] {
   return losses.map((loss) => ({
     ...checkOf("cluster-probes", loss.channel),

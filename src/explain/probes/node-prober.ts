@@ -5,32 +5,32 @@ import { PeerProbes, type ProbeParts } from "./peer-probes.ts";
 import { isDaemonUp, lostChannels } from "./probe-results.ts";
 import { type Channel, mostTroubles, reportTroubles, type Trouble, troubleTable } from "./records.ts";
 
-/** A node probes so many peers in turn, and as many that are in doubt. So its work does not grow with the cluster. */
+/** Each round probes this many peers round-robin, plus as many suspects, whatever the cluster size. */
 const peersPerRound = 8;
-/** The pause between two rounds, and between two probes of the peers in doubt, in ms. */
+/** Intervals between regular probe rounds, and between probes of suspect peers. */
 const pauseMs = { round: 10_000, doubt: 2000 } as const;
-/** A user's command probes no more peers than this. */
+/** Maximum number of peers in an on-demand probe. */
 const mostPeers = 64;
-/** How long such a command waits until the other end has shown the direction of a loss, in ms. */
+/** How long an on-demand probe waits to learn the direction of a loss from the peer. */
 const directionMs = 3000;
-/** How long it waits for other nodes to take back the report of a loss that has ended, in ms. */
+/** How long an on-demand probe waits for other nodes to retract stale loss reports. */
 const reportsMs = 2000;
-/** What a peer has said or sent counts for so many ms. */
+/** How long a packet or report from a peer counts as recent. */
 const heardMs = 25_000;
 
-/** What the last probes of a peer have shown. */
+/** The latest probe results for a peer. */
 export interface PeerState {
   readonly isUp: boolean;
-  /** The round trip through the tunnel in ms. */
+  /** Round-trip time through the tunnel. */
   readonly roundTripMs: number | undefined;
-  /** Since when each lost channel has failed, in ms of the monotonic clock. */
+  /** When each failing channel started to fail, in monotonic ms. */
   readonly lost: ReadonlyMap<Channel, number>;
 }
 
 type Probes = Pick<PeerProbes, "probe" | "lastHeard" | "close">;
 type OpenProbes = (...init: ConstructorParameters<typeof PeerProbes>) => Probes;
 
-/** Probes the other nodes on each channel that the cluster needs, and tells the managers what is lost. */
+/** Probes other nodes on every channel the cluster needs, and reports failures to the managers. */
 export class NodeProber {
   readonly #parts: ProbeParts;
   readonly #openProbes: OpenProbes;
@@ -38,16 +38,16 @@ export class NodeProber {
   readonly #reports: Job;
   readonly #lock = new KeyedLock();
   readonly #peers = new Map<Id, PeerState>();
-  /** When each peer has last said that it does not reach this node's manager. */
+  /** When each peer last reported that it can't reach this node's manager port. */
   readonly #lacking = new Map<Id, number>();
-  /** The probes, with what they were made from. A host without peers has none. */
+  /** The active probes and the configuration they were opened with. Unset if there are no peers. */
   #probes: { readonly basis: string; readonly probes: Probes } | undefined;
-  /** What the managers know. Undefined until this daemon has told them. */
+  /** The last report sent to the managers, if any. */
   #reported: readonly Trouble[] | undefined;
   #turn = 0;
   #nextRound = 0;
 
-  /** Probes until `jobs` ends. */
+  /** Starts probing, and continues until `jobs` is stopped. */
   constructor(parts: ProbeParts, jobs: Jobs, openProbes: OpenProbes = (...init) => new PeerProbes(...init)) {
     const { records } = parts.node;
     this.#parts = parts;
@@ -72,12 +72,12 @@ export class NodeProber {
     void this.#reports.repeat({ pauseMs: pauseMs.round }, () => this.#report());
   }
 
-  /** What the last probes of each peer have shown. */
+  /** The latest probe results for each peer. */
   get peers(): ReadonlyMap<Id, PeerState> {
     return this.#peers;
   }
 
-  /** Returns what is lost: on a manager between all nodes, and on a worker to and from itself. Nodes that do not run are left out. */
+  /** Returns losses between running nodes: cluster-wide on a manager, only its own on a worker. */
   losses(): readonly Loss[] {
     const { node } = this.#parts;
     const { own } = node.records;
@@ -97,7 +97,7 @@ export class NodeProber {
     return lossesOf(reports).filter(({ from, to }) => runs(from) && runs(to));
   }
 
-  /** Probes the peers now, and waits a little for the directions of what is lost. A failure shows as that of the job. */
+  /** Probes peers now, then waits briefly for loss directions. Errors are recorded on the job. */
   async probeNow(): Promise<void> {
     const { node, clock } = this.#parts;
     const began = clock.monotonic();
@@ -143,7 +143,7 @@ export class NodeProber {
     this.#reports.wake();
   }
 
-  /** A channel counts as lost when it has failed twice in a row. A peer that answers on none gets a third try, because it may have died. */
+  /** Marks a channel lost after two consecutive failures, or three if the peer may have just died. */
   async #probe(probes: Probes, peer: NodeRecord): Promise<void> {
     const began = this.#parts.clock.monotonic();
     const known = this.#peers.get(peer.id)?.lost ?? new Map<Channel, number>();
@@ -164,7 +164,7 @@ export class NodeProber {
     }
   }
 
-  /** If a peer's datagrams arrive while this node's get no answer, then this node's are lost. */
+  /** If the peer's datagrams arrive but ours go unanswered, the loss is outbound. */
   #troubles(): readonly Trouble[] {
     const now = this.#parts.clock.monotonic();
     const ofPeer = (peer: NodeRecord): Trouble[] => [
@@ -187,7 +187,7 @@ export class NodeProber {
   async #report(): Promise<void> {
     const { node } = this.#parts;
     const troubles = this.#troubles();
-    if (!node.isFollowing) this.#reported = undefined; // the next manager may have other records
+    if (!node.isFollowing) this.#reported = undefined; // resend after reconnecting to a manager
     if (!node.isFollowing || this.#probes === undefined || deepEqual(troubles, this.#reported)) return;
     await node.managers.call(reportTroubles, [...troubles]);
     this.#reported = troubles;

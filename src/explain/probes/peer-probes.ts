@@ -7,7 +7,6 @@ import type { Connection, ProbeResults } from "./probe-results.ts";
 import { type Echo, echoPort, ProbeTunnel, type TunnelKind } from "./probe-tunnel.ts";
 import type { Channel } from "./records.ts";
 
-/** The parts of a daemon that its probes use. */
 export interface ProbeParts {
   readonly node: ClusterNode;
   readonly controller: Pick<Controller, "remotes">;
@@ -15,19 +14,19 @@ export interface ProbeParts {
   readonly clock: Clock;
 }
 
-/** A probe is sent so many times until one is answered. The times are in ms: between two copies, and after the last one. */
+/** Probe retries: the number of attempts, the interval between them, and the wait after the last. */
 const tries = { count: 5, everyMs: 150, lastMs: 400 } as const;
-/** How long a connection is left alone before it is looked at again, in ms. */
+/** Poll interval for a pending TCP connection. */
 const lookEveryMs = 10;
 
-/** Sends this node's probes, and answers those of the others. */
+/** Sends this node's probes and replies to probes from peers. */
 export class PeerProbes {
   readonly #parts: ProbeParts;
   readonly #tunnel: ProbeTunnel;
   readonly #onHeard: (peer: Id, echo: Echo) => void;
-  /** What waits for each echo, by its number. */
+  /** Pending echo callbacks, keyed by sequence number. */
   readonly #waiting = new Map<number, () => void>();
-  /** When a request of each peer last came through each tunnel, in ms of the monotonic clock. */
+  /** When each peer's last echo request arrived on each tunnel, in monotonic ms. */
   readonly #heard = new Map<string, number>();
   #echoes = 0;
   #isClosed = false;
@@ -39,7 +38,7 @@ export class PeerProbes {
     this.#tunnel = new ProbeTunnel(own, tunnelPorts(dataPort), (...echo) => this.#take(...echo));
   }
 
-  /** Probes each channel to a peer. `lacksManager` tells the peer that its manager was not reached. Throws KernelError. */
+  /** Probes every channel. `lacksManager` tells the peer its manager port failed. Throws KernelError. */
   async probe(peer: NodeRecord, lacksManager: boolean): Promise<ProbeResults> {
     const { node, controller, hostNetns } = this.#parts;
     const { fabric, encrypted } = node.records;
@@ -56,7 +55,7 @@ export class PeerProbes {
       this.#connectToEtcd(peer),
       this.#connect(this.#tunnel.netns, this.#tunnel.addressOf(peer, "clear"), echoPort),
     ]);
-    // The first echo had to wait while both daemons were busy with the other probes.
+    // Measure again, because the concurrent probes inflate the first echo's round-trip time.
     const again = echo === "silent" ? echo : await this.#echo(peer, "clear", lacksManager);
     return {
       echo: again === "silent" ? echo : Math.min(Number(echo), again),
@@ -70,13 +69,13 @@ export class PeerProbes {
     };
   }
 
-  /** Returns when something of a peer last came by a channel of datagrams, in ms of the monotonic clock. */
+  /** Returns when a datagram last arrived from `peer` on `channel`, in monotonic ms. */
   lastHeard(peer: NodeRecord, channel: Channel): number | undefined {
     if (channel === "gossip UDP") return this.#parts.node.gossip?.lastPacketFrom(peer.address);
     return channel === "tunnel" || channel === "ESP" ? this.#heard.get(`${peer.id} ${channel}`) : undefined;
   }
 
-  /** Probes that are under way send nothing more, and end as silent. */
+  /** Closes the tunnel. In-flight probes stop retrying and resolve as "silent". */
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -92,7 +91,7 @@ export class PeerProbes {
     try {
       this.#tunnel.send(peer, kind, { ...echo, isRequest: false });
     } catch (error) {
-      if (!isKernelError(error)) throw error; // this node's own probes report it
+      if (!isKernelError(error)) throw error; // our own probes will report it
     }
     this.#onHeard(peer.id, echo);
   }
@@ -109,7 +108,7 @@ export class PeerProbes {
     });
   }
 
-  /** A node may reach the only manager by the address at which it has joined, and by no other. */
+  /** Ignores a timeout to a sole manager that is reachable only at the address used to join. */
   async #connectToManager(peer: NodeRecord): Promise<Connection | undefined> {
     const { node, hostNetns } = this.#parts;
     const { nodes, joined } = node.records;
@@ -124,7 +123,7 @@ export class PeerProbes {
       : result;
   }
 
-  /** etcd logs each such connection, so only a manager without a quorum tries it. */
+  /** etcd logs every probe connection, so probe it only when this manager has lost quorum. */
   async #connectToEtcd({ address, membership }: NodeRecord): Promise<Connection | undefined> {
     const { node, hostNetns } = this.#parts;
     if (membership?.state !== "voter" || !node.isOneOfManagers || node.hasQuorum) return undefined;
@@ -143,7 +142,7 @@ export class PeerProbes {
           if (state !== "pending") return state === "ECONNREFUSED" ? "refused" : undefined;
         }
       } catch (error) {
-        if (!isKernelError(error) || error.call !== "connect") throw error; // no route leads there
+        if (!isKernelError(error) || error.call !== "connect") throw error; // connect error: no route
       } finally {
         if (fd !== undefined) sys.close(fd);
       }
@@ -151,7 +150,7 @@ export class PeerProbes {
     });
   }
 
-  /** Returns the first answer to some copies of a probe. A copy that has failed resolves with undefined. */
+  /** Retries a probe and returns the first reply. `send` resolves to undefined on failure. */
   async #untilAnswered<T>(send: (signal: AbortSignal) => Promise<T | undefined>): Promise<T | "silent"> {
     const done = new AbortController();
     const answers: Promise<T>[] = [];

@@ -7,7 +7,7 @@ import { lossText } from "./losses.ts";
 import type { NodeProber } from "./node-prober.ts";
 import { Channel } from "./records.ts";
 
-/** Asks a node to probe its peers now. It answers with one item for each. */
+/** RPC that makes a node probe its peers immediately. Returns one item per peer. */
 const pingQuestion = question({
   name: "ping",
   body: z.null(),
@@ -21,10 +21,10 @@ const pingQuestion = question({
   }),
 });
 
-/** How long a node may take for its probes, in ms. */
+/** Per-node timeout for the ping RPC. */
 const silenceMs = 20_000;
 
-/** Lets this host answer `weft node ping`. */
+/** Registers the RPC handler for `weft node ping`. */
 export function answerPings(node: ClusterNode, prober: NodeProber): void {
   node.questions.answer(pingQuestion, async () => {
     const paths = await node.checkPaths();
@@ -47,7 +47,7 @@ export function answerPings(node: ClusterNode, prober: NodeProber): void {
   });
 }
 
-/** Lets the nodes probe each other now: all nodes on a manager, and only itself on a worker. Throws NOT_IN_CLUSTER. */
+/** Probes from every node on a manager, or only from this node on a worker. Throws NOT_IN_CLUSTER. */
 export async function pingNodes({
   questions,
   records,

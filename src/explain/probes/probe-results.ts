@@ -1,31 +1,31 @@
 import type { Channel } from "./records.ts";
 
-/** What one round of probes of a peer has found. A probe that was not sent is undefined. */
+/** The results of one round of probes to a peer. Skipped probes are undefined. */
 export interface ProbeResults {
-  /** The round trip of a datagram through the tunnel in ms, or `silent`. The peer's daemon answers it. */
+  /** Round-trip time in ms of a tunneled UDP echo to the peer's daemon, or `silent` on timeout. */
   readonly echo: number | "silent";
   readonly encryptedEcho: number | "silent" | undefined;
-  /** The peer's daemon answers a ping of gossip, and its kernel the connections. */
+  /** The gossip ping is answered by the peer's daemon, whereas TCP probes only need its kernel. */
   readonly gossipPing: "answered" | "silent";
   readonly tunnelTcp: Connection;
   readonly gossipTcp: Connection;
   readonly manager: Connection | undefined;
   readonly etcd?: Connection | undefined;
-  /** Whether gossip hears the peer, perhaps through other nodes. */
+  /** Whether gossip considers the peer alive, possibly via indirect probes. */
   readonly isAlive: boolean;
 }
 
-/** What becomes of a TCP connection. */
+/** The result of a TCP connection attempt. */
 export type Connection = "accepted" | "refused" | "silent";
 
-/** Whether the peer's daemon runs. Its port for nodes is no proof by itself, because the kernel accepts for a daemon that hangs. */
+/** Whether the peer's daemon is up. An open port isn't proof: the kernel accepts for a hung daemon. */
 export function isDaemonUp({ echo, gossipPing, gossipTcp, manager, isAlive }: ProbeResults): boolean {
   if (echo !== "silent" || gossipPing === "answered") return true;
   if (manager === "accepted" && gossipTcp !== "accepted") return true;
-  return isAlive && gossipTcp !== "refused"; // gossip takes some seconds to notice that a daemon has ended
+  return isAlive && gossipTcp !== "refused"; // gossip takes a few seconds to detect a stopped daemon
 }
 
-/** Returns what the network loses. A peer whose daemon does not run loses nothing: the managers say how it is. */
+/** Returns the channels that the network drops. Empty if the peer is down, which managers report. */
 export function lostChannels(results: ProbeResults): readonly Channel[] {
   const { echo, encryptedEcho, gossipPing, tunnelTcp, gossipTcp, manager } = results;
   const isStalled = echo === "silent" && tunnelTcp === "accepted";

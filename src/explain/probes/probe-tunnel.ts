@@ -14,43 +14,44 @@ import {
 } from "../../kernel/index.ts";
 import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../../kernel/netlink/index.ts";
 
-/** Which of the cluster's two tunnels a probe takes. */
+/** Whether a probe uses the cleartext or the encrypted tunnel. */
 export type TunnelKind = keyof TunnelPorts;
 type Peer = Pick<NodeRecord, "number" | "vtep">;
 
-/** A datagram of another node. A request wants its `number` back. `lacksManager`: the sender does not reach this node's manager. */
+/** A reply echoes the request's `number`. `lacksManager` means our manager port was unreachable. */
 export interface Echo {
   readonly isRequest: boolean;
   readonly lacksManager: boolean;
   readonly number: number;
 }
 
-/** Each tunnel's link, and the second byte of its addresses. The last two bytes are a node's number. */
+/** Each tunnel's ifindex, also the second byte of its IPs. The last two bytes are the node number. */
 const linkIndexes: Readonly<Record<TunnelKind, number>> = { clear: 101, encrypted: 102 };
 const kinds = ["clear", "encrypted"] as const;
-/** The port of the echo for UDP and of the server for TCP (RFC 862). */
+/** The UDP echo port (RFC 862), also used for the TCP probe listener. */
 export const echoPort = 7;
 
 /**
- * A network of its own for the nodes' probes, over the cluster's real tunnels. Its namespace has no name, and only this process holds
- * it. So nothing on the host can reach it, and the kernel removes it when the daemon ends.
+ * A dedicated probe network that runs over the cluster's real tunnels. Its namespace is anonymous and held
+ * only by this process, so nothing else on the host can reach it and the kernel removes it when the daemon
+ * exits.
  */
 export class ProbeTunnel {
-  /** The path of the namespace. */
+  /** Path of the probe network namespace. */
   readonly netns: string;
   readonly #netnsFd = inNewNetns(() => openNetns("/proc/thread-self/ns/net"));
   readonly #links: NetlinkSocket;
   readonly #echo: Socket;
   readonly #server: Server;
-  /** The VTEP that the entries of each peer lead to, by its address. */
+  /** The VTEP currently programmed for each peer address. */
   readonly #entries = new Map<IpAddress, IpAddress>();
 
-  /** `onEcho` gets each datagram, with the number of the node that its address names. Throws KernelError; then nothing is left. */
+  /** `onEcho` gets each datagram and its sender's node number. Cleans up and throws on KernelError. */
   constructor(own: Peer, ports: TunnelPorts, onEcho: (echo: Echo, node: number, kind: TunnelKind) => void) {
     this.netns = `/proc/self/fd/${this.#netnsFd}`;
     this.#links = inNetnsAt(this.netns, () => NetlinkSocket.open(NETLINK_ROUTE));
-    this.#echo = createSocket("udp4").on("error", () => {}); // a datagram that cannot be sent is lost
-    this.#server = createServer((client) => client.destroy()).on("error", () => {}); // so is a connection that cannot be accepted
+    this.#echo = createSocket("udp4").on("error", () => {}); // a failed send is just a lost probe
+    this.#server = createServer((client) => client.destroy()).on("error", () => {}); // so is a failed accept
     try {
       for (const kind of kinds) this.#addLink(own, kind, ports[kind]);
       this.#echo.bind({ fd: this.#bound(sys.SOCK_DGRAM) });
@@ -71,7 +72,7 @@ export class ProbeTunnel {
     });
   }
 
-  /** Returns a peer's address, and gives the tunnel its entries for the peer. Throws KernelError. */
+  /** Returns a peer's probe address, adding its FDB and neighbor entries. Throws KernelError. */
   addressOf(peer: Peer, kind: TunnelKind): IpAddress {
     const [address, link, mac] = [addressOf(peer, kind), linkIndexes[kind], nodeMac(peer.number)];
     if (this.#entries.get(address) === peer.vtep) return address;
@@ -88,7 +89,7 @@ export class ProbeTunnel {
     this.#echo.send(message, echoPort, this.addressOf(peer, kind));
   }
 
-  /** The links go at once, because a new cluster may need their ports. */
+  /** Deletes the links synchronously, because a new cluster may need their ports right away. */
   close(): void {
     this.#echo.close();
     this.#server.close();
@@ -97,7 +98,7 @@ export class ProbeTunnel {
     sys.close(this.#netnsFd);
   }
 
-  /** A VXLAN link keeps its socket in the namespace from which it was created. */
+  /** Creates the link from the host namespace, where its UDP socket then stays. */
   #addLink(own: Peer, kind: TunnelKind, port: number): void {
     const index = linkIndexes[kind];
     const vxlan = { kind: "vxlan", id: probeVni, local: own.vtep, port, ...vxlanSettings } as const;
@@ -124,8 +125,8 @@ export class ProbeTunnel {
 
   #bound(type: number): number {
     const fd = inNetnsAt(this.netns, () => sys.socket(sys.AF_INET, type | sys.SOCK_NONBLOCK, 0));
-    sys.bind(fd, socketAddress(parseAddress("0.0.0.0"), echoPort), "the port of the probes"); // nothing else is in the namespace
-    // Without a checksum, the network card has nothing to write into a datagram. So only TCP fails if the card writes wrong ones.
+    sys.bind(fd, socketAddress(parseAddress("0.0.0.0"), echoPort), "the port of the probes"); // the port is always free here
+    // Disable UDP checksums, so that broken checksum offload shows up as a TCP-only failure.
     if (type === sys.SOCK_DGRAM) sys.setsockopt(fd, sys.SOL_SOCKET, SO_NO_CHECK, 1);
     return fd;
   }

@@ -4,13 +4,13 @@ import { deepEqual } from "../../core/index.ts";
 import { arrayOf, IdText, recordOf } from "../../store/index.ts";
 
 /**
- * A kind of traffic between two nodes. `tunnel TCP` is lost only if TCP fails inside a tunnel that carries other packets, and `manager`
- * is a node's connection to a manager.
+ * A type of traffic between two nodes. `tunnel TCP` fails only if TCP is dropped inside an otherwise working
+ * tunnel. `manager` is a node's connection to a manager.
  */
 export const Channel = z.enum(["tunnel", "tunnel TCP", "ESP", "gossip UDP", "gossip TCP", "manager", "etcd"]);
 export type Channel = z.infer<typeof Channel>;
 
-/** Something that a node's probes of a peer show. `out`: what the node sends is lost. `in`: what the peer sends. `unknown`: either. */
+/** A failing channel to a peer. `direction` is relative to the reporting node. */
 export const Trouble = z.object({
   peer: IdText,
   channel: Channel,
@@ -18,13 +18,13 @@ export const Trouble = z.object({
 });
 export type Trouble = z.infer<typeof Trouble>;
 
-/** A node reports no more troubles than this. */
+/** Maximum number of failures that one node can report. */
 export const mostTroubles = 64;
 
 const TroubleReport = recordOf({ reporter: IdText, troubles: arrayOf(Trouble) });
 export type TroubleReport = z.infer<typeof TroubleReport>;
 
-/** What one node has reported about another, by `PEER/REPORTER`. The peer gets it and probes back, which shows the direction. */
+/** Probe failures, keyed by `PEER/REPORTER`. The peer then probes back to find the direction. */
 export const troubleTable = new ClusterTable({
   name: "troubles",
   schema: TroubleReport,
@@ -34,7 +34,7 @@ export const troubleTable = new ClusterTable({
   indexes: { reporter: ({ reporter }) => reporter },
 });
 
-/** Replaces what a node has reported. Nothing is decided by a report, so a node that lies can only mislead a reader. */
+/** Replaces a node's report. Reports are informational, so a lying node can only mislead the user. */
 export const reportTroubles = nodeRoute({
   method: "POST",
   path: "/v1/troubles",
@@ -57,7 +57,7 @@ export const reportTroubles = nodeRoute({
   },
 });
 
-/** What the nodes' probes of each other add to a cluster. The daemon starts the NodeProber itself. */
+/** The table, route and cleanup job for node probes. The daemon starts NodeProber separately. */
 export const probeFeature: ClusterFeature = {
   tables: [troubleTable],
   routes: [reportTroubles],

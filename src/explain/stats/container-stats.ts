@@ -5,13 +5,13 @@ import { type ContainerRegistry, containerProcesses } from "../../containers/ind
 import { type Clock, compact, inSlices, timeText } from "../../core/index.ts";
 import { inNetnsAt } from "../../kernel/index.ts";
 
-/** Reading one container takes about 0.2 ms. */
+/** Reading one container's stats takes about 0.2 ms. */
 const containersPerSlice = 50;
 
-/** What a container has received and sent on all its interfaces but `lo`. */
+/** A container's traffic counters, summed over all interfaces except `lo`. */
 export type Traffic = Pick<ContainerStats, "RxBytes" | "RxPackets" | "TxBytes" | "TxPackets">;
 
-/** Returns the traffic of each container that has a network namespace of its own, by its name. */
+/** Returns traffic counters by container name, excluding host-network containers. */
 export async function trafficOfContainers(controller: Controller): Promise<ReadonlyMap<string, Traffic>> {
   const traffic = new Map<string, Traffic>();
   for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
@@ -22,7 +22,7 @@ export async function trafficOfContainers(controller: Controller): Promise<Reado
   return traffic;
 }
 
-/** Returns the counters of this host's running containers, of all engines. */
+/** Returns stats for all running containers on this host, across all engines. */
 export async function containerStats({
   controller,
   registry,
@@ -51,7 +51,7 @@ export async function containerStats({
   return stats.sort((a, b) => a.Name.localeCompare(b.Name, "en", { numeric: true }));
 }
 
-/** Each line of /proc/net/dev has a link's name, 8 numbers about what it has received, and 8 about what it has sent. */
+/** Each /proc/net/dev line has an interface name, 8 receive counters and 8 transmit counters. */
 function trafficIn(netns: string): Traffic {
   const links = inNetnsAt(netns, () => readFileSync("/proc/thread-self/net/dev", "utf8"))
     .split("\n")
@@ -61,7 +61,7 @@ function trafficIn(netns: string): Traffic {
   return { RxBytes: sum(1), RxPackets: sum(2), TxBytes: sum(9), TxPackets: sum(10) };
 }
 
-/** Reads the cgroup of a process, in version 1 or 2 (cgroups(7)). As Docker does, it leaves out the files that the kernel can drop. */
+/** Reads cgroup v1 or v2 usage (cgroups(7)). Like Docker, excludes inactive page cache from memory. */
 function usageOf(pid: number | undefined): Pick<ContainerStats, "CpuSeconds" | "MemoryBytes" | "Pids"> {
   const groups =
     pid === undefined
@@ -94,6 +94,6 @@ function unlessGone<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch {
-    return undefined; // the container has ended, or the host has no such cgroup
+    return undefined; // the container exited, or the cgroup doesn't exist
   }
 }

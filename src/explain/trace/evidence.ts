@@ -1,36 +1,37 @@
-// What the nodes tell about a probe. A node may be hostile, and so may a container that names its links and chains. So all has limits.
+// Schemas for nodes' trace reports. Everything is size-limited, because a node may be malicious, and so may
+// the containers that name the links and chains.
 
 import { z } from "zod";
 import { DriftItem } from "../../api/index.ts";
 import { listOf, Message } from "../../cluster/index.ts";
 import { AddressText, MacText } from "../../store/index.ts";
 
-/** The most probes of one trace, the most containers that a node watches, and the most items of other lists. */
+/** Caps on probes per trace, containers traced per node, and the other lists in a report. */
 export const most = { probes: 16, containers: 32, sightings: 600, rules: 40, items: 64 } as const;
 
 const Port = z.int().min(0).max(65_535);
 const Count = z.number().min(0);
 
-/** A rule or a chain's policy that has met a packet. */
+/** A rule or chain policy that matched a packet. */
 const RuleMatch = z.object({
-  /** The table with its family: `ip filter`. */
+  /** The table's family and name, such as `ip filter`. */
   table: Message,
   chain: Message,
-  /** Absent for the chain's policy. */
+  /** Unset for a chain policy. */
   handle: Count.optional(),
   verdict: z.enum(["accept", "drop", "queue", "continue"]),
   text: Message,
 });
 export type RuleMatch = z.infer<typeof RuleMatch>;
 
-/** A packet at the start or at the end of one of netfilter's hooks. */
+/** A packet observed entering or leaving a netfilter hook. */
 const Sighting = z.object({
-  /** The number of the probe. Absent for a sample, which may be anybody's packet. */
+  /** The probe index. Unset for sampled packets, which may be unrelated traffic. */
   probe: Count.optional(),
   way: z.enum(["there", "back"]),
   /**
-   * `inner`: the probe itself. `tunnel`: the VXLAN packet that carries it. Rules cannot look into ESP, and ARP is not about one probe,
-   * so `esp` and `neighbour` are samples.
+   * `inner` is the probe itself and `tunnel` is the VXLAN packet that carries it. `esp` and `neighbour` are
+   * sampled, because rules can't see inside ESP and ARP isn't tied to one probe.
    */
   layer: z.enum(["inner", "tunnel", "esp", "neighbour"]),
   level: z.enum(["link", "bridge", "ip"]),
@@ -42,17 +43,17 @@ const Sighting = z.object({
   destination: AddressText,
   sourcePort: Port.optional(),
   destinationPort: Port.optional(),
-  /** The frame's destination. */
+  /** Destination MAC address. */
   mac: MacText.optional(),
   vni: Count.optional(),
   /** The size of the IP packet in bytes. */
   length: Count,
-  /** What other tables have done with the packet before the next sighting. */
+  /** Rules in other tables that matched the packet before the next trace event. */
   rules: listOf(RuleMatch, most.rules),
 });
 export type Sighting = z.infer<typeof Sighting>;
 
-/** Whether a sighting is at the place where the rules of policies see a probe. */
+/** Whether the event is at a hook where network policies evaluate the probe. */
 export function isJudged({ way, layer, level, hook }: Sighting): boolean {
   return way === "there" && layer === "inner" && level === "ip" && (hook === "forward" || hook === "input");
 }
@@ -64,25 +65,25 @@ const Link = z.object({
   mtu: Count,
   mac: MacText.optional(),
   addresses: listOf(AddressText, most.items),
-  /** The link's bridge, and whether the link is an isolated port of that bridge. */
+  /** The link's bridge, and whether it is an isolated port on that bridge. */
   bridge: Message.optional(),
   isIsolated: z.boolean(),
-  /** Whether the kernel forwards the packets that arrive here. */
+  /** Whether forwarding is enabled for packets arriving on this link. */
   forwards: z.boolean(),
-  /** The name of weft's network, for its bridge and its tunnel. Only a tunnel has a VNI. */
+  /** The weft network that this bridge or tunnel belongs to. Only tunnels have a VNI. */
   network: Message.optional(),
   vni: Count.optional(),
   isEncrypted: z.boolean().optional(),
-  /** For a container's veth: the name of its other end, on the host. */
+  /** For a container's veth, the name of its host-side peer. */
   hostEnd: Message.optional(),
-  /** Set if tc has a place for filters on it. They can take packets away without counting them. */
+  /** Set if the link has a tc filter hook. Filters can consume packets without counting a drop. */
   hasFilters: z.boolean().optional(),
-  /** A qdisc that somebody has added, with the packets that it has dropped or held back during the trace. */
+  /** A non-default qdisc, with the number of packets it dropped or delayed during the trace. */
   qdisc: z.object({ kind: Message, packets: Count }).optional(),
 });
 export type Link = z.infer<typeof Link>;
 
-/** The kernel's counters that have risen during the trace. They only support a finding, because other packets raise them too. */
+/** Kernel counters that increased during the trace. Only a hint, since other traffic affects them. */
 export const Counter = z.enum([
   "reverse path",
   "checksum",
@@ -92,14 +93,14 @@ export const Counter = z.enum([
 ]);
 export type Counter = z.infer<typeof Counter>;
 
-/** One network namespace during a trace: a host's own, or a container's. */
+/** Trace data from one network namespace, either the host's or a container's. */
 const Place = z.object({
   /** The container's name. Empty for the host. */
   container: Message,
-  /** Why the place was not watched to the end. */
+  /** Why tracing in this namespace stopped early, if it did. */
   failure: Message.optional(),
   sightings: listOf(Sighting, most.sightings),
-  /** What weft's records give the container. */
+  /** The container's endpoints according to weft's records. */
   endpoints: listOf(
     z.object({
       network: Message,
@@ -111,7 +112,7 @@ const Place = z.object({
     }),
     most.items,
   ),
-  /** The following lists have only what concerns the probes. An address without a route is not in `routes`. */
+  /** The lists below include only entries relevant to the probes. `routes` omits unroutable IPs. */
   links: listOf(Link, 2 * most.items),
   routes: listOf(
     z.object({
@@ -122,11 +123,11 @@ const Place = z.object({
     }),
     most.items,
   ),
-  /** A neighbour without a MAC address has not answered. */
+  /** `mac` is unset if the neighbor hasn't been resolved. */
   neighbours: listOf(z.object({ address: AddressText, link: Message, mac: MacText.optional() }), most.items),
-  /** The entries of tunnels. A bridge's entry for its tunnel has no VTEP. */
+  /** Tunnel FDB entries. The bridge-side entry for a tunnel has no VTEP. */
   fdb: listOf(z.object({ link: Message, mac: MacText, vtep: AddressText.optional() }), most.items),
-  /** Absent if the kernel does not list them. */
+  /** Listening sockets. Unset if the kernel can't list them. */
   listeners: listOf(
     z.object({ address: AddressText, port: Port, isIpv6Only: z.boolean(), isFull: z.boolean() }),
     most.items,
@@ -137,22 +138,22 @@ const Place = z.object({
 });
 export type Place = z.infer<typeof Place>;
 
-/** Whose address it is, as a node's records say. */
+/** The owner of an address, according to a node's records. */
 const Owner = z.object({
   address: AddressText,
   kind: z.enum(["container", "service", "node"]),
   name: Message,
-  /** These are set for an endpoint on another node. */
+  /** The next four fields are set for remote endpoints. */
   node: Message.optional(),
   network: Message.optional(),
   mac: MacText.optional(),
   vtep: AddressText.optional(),
-  /** Set for a node that this one reaches by WireGuard. `isUp` says whether the daemons' probes pass that way. */
+  /** Set for WireGuard peers. `isUp` is whether probes succeed over the current path. */
   wireguard: z.object({ relay: Message.optional(), isUp: z.boolean() }).optional(),
 });
 export type Owner = z.infer<typeof Owner>;
 
-/** Why policies deny a connection, with the rules that would allow it. */
+/** Why network policy denies a connection, and suggested rules to allow it. */
 export const Denial = z.object({
   client: Message,
   server: Message,
@@ -161,27 +162,30 @@ export const Denial = z.object({
 });
 export type Denial = z.infer<typeof Denial>;
 
-/** What a host's policies say about a probe. `passed` names the rules that allow it. */
+/** A host's policy decision for a probe. `passed` lists the rules that allowed it. */
 const ProbeRuling = z.object({ probe: Count, passed: listOf(Message, 2), denial: Denial.optional() });
 export type ProbeRuling = z.infer<typeof ProbeRuling>;
 
-/** All that one node has seen. */
+/** Everything that one node observed during a trace. */
 export const NodeReport = z.object({
-  /** The host comes first. */
+  /** The host namespace comes first. */
   places: listOf(Place, 1 + most.containers),
   owners: listOf(Owner, 2 * most.items),
-  /** Absent if no policy has a say. */
+  /** Unset if no policy applies. */
   rulings: listOf(ProbeRuling, most.probes).optional(),
-  /** The service whose port of the routing mesh the probes are for. */
+  /** The service whose routing mesh port is being probed. */
   meshService: Message.optional(),
-  /** Where weft's proxy on this host leads the probes' port. */
+  /** Where this host's userland proxy forwards the probed port. */
   proxyTarget: z.object({ address: AddressText, port: Port }).optional(),
-  /** What differs from weft's plan. Absent if the comparison has failed or has not ended in time. */
+  /** Drift from the desired state. Unset if the check failed or timed out. */
   drift: listOf(z.object({ identity: Message, drift: DriftItem.shape.Drift }), most.items).optional(),
 });
 export type NodeReport = z.infer<typeof NodeReport>;
 
-/** What became of a probe, as its socket tells. `closed`: the server accepted it and closed it at once. `stalled`: only the handshake has passed. */
+/**
+ * A probe's result as seen by its socket. `closed` means the server accepted the connection and closed it
+ * immediately. `stalled` means only the handshake succeeded.
+ */
 export const Outcome = z.object({
   result: z.enum(["answered", "closed", "stalled", "silent", "error"]),
   errno: Message.optional(),

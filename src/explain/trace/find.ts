@@ -6,18 +6,18 @@ import type { TraceParts } from "./node/trace-parts.ts";
 import { locateQuestion } from "./questions.ts";
 import type { Namesake } from "./verdict/names.ts";
 
-/** Where a probe starts. Without a container, the node's host sends it. */
+/** Where probes are sent from: a container, or the node's host namespace if none is set. */
 export interface Source {
   readonly node: Id;
   readonly container?: string | undefined;
 }
 
-/** How long a node may take to answer a question of a trace, in ms. */
+/** Per-node timeout for trace RPCs. */
 export const silenceMs = 5000;
 
 /**
- * Finds what a user has named as the start of a trace: a container of this host, a task, a node, or a container of another node.
- * Throws CONTAINER_NOT_FOUND and AMBIGUOUS_ID.
+ * Resolves a trace source, trying a local container, a task, a node, and then a container on another node.
+ * Throws CONTAINER_NOT_FOUND or AMBIGUOUS_ID.
  */
 export async function findSource({ node, controller }: TraceParts, reference: string): Promise<Source> {
   const { questions, records } = node;
@@ -91,7 +91,7 @@ function byId(controller: Controller, reference: string, advice: string): string
   );
 }
 
-/** Returns a service or a container with a name that the source has not found. */
+/** Searches the cluster for a service or container with a name that the source couldn't resolve. */
 export async function findNamesake(
   { node, controller }: TraceParts,
   source: Source,

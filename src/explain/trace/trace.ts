@@ -16,17 +16,17 @@ import { nameHops, whyUnknown } from "./verdict/names.ts";
 import type { Evidence, Failure } from "./verdict/scene.ts";
 import { judge, packetSent, proxyReached } from "./verdict/verdict.ts";
 
-/** A trace with what it was made from. */
+/** A trace and the evidence it was derived from. */
 export interface Traced {
   readonly trace: Trace;
   readonly evidence?: Evidence | undefined;
-  /** Whether the probes went by IPv4 to a name that has an IPv6 address too. */
+  /** Whether the probes used IPv4 for a name that also has an IPv6 address. */
   readonly alsoIpv6?: boolean | undefined;
 }
 
 /**
- * Sends real probes from a container or a node, and says how far they get and why. Throws the errors of {@link findSource},
- * INVALID_REQUEST, and NODE_UNREACHABLE if the source's node does not take part.
+ * Sends real probes from a container or node, and reports how far they got and why. Throws INVALID_REQUEST,
+ * NODE_UNREACHABLE if the source node doesn't respond, or any {@link findSource} error.
  */
 export async function traceConnection(parts: TraceParts, request: TraceRequest): Promise<Traced> {
   if (/^(0\.0\.0\.0|[0:]*::[0:]*)$/.test(request.To))
@@ -37,17 +37,17 @@ export async function traceConnection(parts: TraceParts, request: TraceRequest):
   const source = await findSource(parts, request.From);
   const traced = await traceAllPackets(parts, source, request);
   if (traced.trace.Reachable && traced.alsoIpv6) {
-    // Many programs try IPv6 first. They go on with IPv4 after a refusal, but silence holds them up.
+    // Many clients try IPv6 first. They fall back to IPv4 on an error, but hang if packets are dropped.
     const { trace, evidence } = await traceAllPackets(parts, source, { ...request, IPv6: true });
     const hint = `IPv4 works, but ${request.To} has an IPv6 address too, which many programs try first.`;
     if (!trace.Reachable && evidence?.outcome.result !== "error")
       return { evidence, trace: { ...trace, OtherFindings: [hint, ...trace.OtherFindings] } };
   }
 
-  // A proxy accepts a connection before it knows whether it reaches its server. So the trace goes on from there.
+  // The proxy accepts connections before dialing its backend, so continue the trace from the proxy.
   const proxy = traced.trace.Reachable && traced.evidence ? proxyReached(traced.evidence) : undefined;
   if (proxy === undefined) return traced;
-  // Only the node that has named the proxy's server connects to it, because that node may lie.
+  // The backend address is untrusted, so probe it only from the node that reported it.
   const { id: node, name } = proxy.node;
   const onward = await traceFrom(
     parts,
@@ -67,10 +67,10 @@ export async function traceConnection(parts: TraceParts, request: TraceRequest):
   return { ...onward, trace: { ...onward.trace, Verdict: before + onward.trace.Verdict, Hops } };
 }
 
-/** The size of a packet with a few bytes of data. Users can only choose larger sizes. */
+/** Size of a probe with a few bytes of payload. User-specified sizes are always larger. */
 const littleData = 99;
 
-/** Traces a connection's first packet, and then what may still fail: the packet after the handshake, and large packets both ways. */
+/** Traces the first packet and then, if needed, post-handshake data and large packets both ways. */
 async function traceAllPackets(parts: TraceParts, source: Source, request: TraceRequest): Promise<Traced> {
   const small = await traceFrom(parts, source, request, undefined);
   const result = small.evidence?.outcome.result;
@@ -83,7 +83,7 @@ async function traceAllPackets(parts: TraceParts, source: Source, request: Trace
   const sent =
     large.trace.Reachable && request.Port !== undefined && large.evidence && packetSent(large.evidence);
   if (!sent) return large;
-  // The server decides how large its answer is. An echo comes back as large as it went.
+  // We can't control the size of the server's reply, so test the return path with a large ping.
   const { Port: _, ...ping } = { ...request, To: sent.destination };
   const echo = await traceFrom(parts, source, ping, sent.length);
   if (echo.trace.Reachable) return large;
@@ -92,7 +92,7 @@ async function traceAllPackets(parts: TraceParts, source: Source, request: Trace
   return { ...large, trace: { ...large.trace, OtherFindings: [...large.trace.OtherFindings, hint] } };
 }
 
-/** Looks up the target, sends one round of probes, and judges the one that has fared worst. */
+/** Resolves the target, sends one round of probes, and returns the trace of the worst result. */
 async function traceFrom(
   parts: TraceParts,
   source: Source,
@@ -123,7 +123,7 @@ async function traceFrom(
   }));
   const failures = judged.filter(({ trace }) => !trace.Reachable);
   const { trace, evidence } =
-    failures.find((one) => one.trace.Cause !== "not-seen") ?? failures[0] ?? (judged[0] as Traced); // a round has a probe
+    failures.find((one) => one.trace.Cause !== "not-seen") ?? failures[0] ?? (judged[0] as Traced); // never empty
   return {
     evidence,
     alsoIpv6: aim.lookup.alsoIpv6,
@@ -135,7 +135,7 @@ async function traceFrom(
   };
 }
 
-/** Lets the nodes watch, sends the probes, and returns the evidence about the first probe and about each that got no answer. */
+/** Starts tracing, sends the probes, and returns evidence for the first and any failed ones. */
 async function runRound(
   parts: TraceParts,
   round: Round,
@@ -150,7 +150,7 @@ async function runRound(
     questions.collect(reportQuestion, { id: round.id, probes, isVerbose, hasFailed }, { nodes, silenceMs });
   const outcomes = await askSource(parts, round, probeQuestion, round, round.probes.length).catch(
     async (error: unknown) => {
-      await report([], false); // ends the watches
+      await report([], false); // stops tracing
       throw error;
     },
   );
@@ -174,7 +174,7 @@ async function runRound(
   });
 }
 
-/** Returns `count` items of the source's node. Throws NODE_UNREACHABLE. */
+/** Calls an RPC on the source node, expecting exactly `count` items. Throws NODE_UNREACHABLE. */
 async function askSource<Body, Item>(
   { node }: TraceParts,
   source: Source,

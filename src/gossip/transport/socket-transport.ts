@@ -13,27 +13,26 @@ import {
 } from "./transport.ts";
 
 /**
- * Requested size of the UDP receive buffer in bytes, as in memberlist (net_transport.go, udpRecvBufSize). The kernel
- * may grant less.
+ * Requested size of the UDP receive buffer in bytes, as in memberlist (net_transport.go, udpRecvBufSize). The
+ * kernel may grant less.
  */
 const receiveBufferBytes = 2 << 20;
-/** Limit of connections that other nodes have open. Further ones are refused. */
+/** Maximum number of concurrent inbound connections. Additional ones are rejected. */
 const maxConnections = 512;
-/** Limit of bytes that wait because the kernel does not accept more packets. Beyond it, packets are dropped. */
+/** Maximum size of the UDP send queue. Packets are dropped beyond this limit. */
 const maxUnsentBytes = 4 << 20;
-/** Limit of free ports to try, because a port that is free for UDP may be taken for TCP. */
+/** How many ephemeral ports to try, since a port that is free for UDP may be in use for TCP. */
 const maxAttempts = 16;
 
-/** Options of {@link openSocketTransport}. */
 export interface SocketTransportInit {
   /** Port 0 selects a free port. */
   readonly bind: SocketAddress;
-  /** What other nodes are told. Defaults to the bound address and port. Needed if the bound address is a wildcard. */
+  /** Address advertised to peers. Defaults to the bound address and port; required for a wildcard bind. */
   readonly advertise?: { readonly address?: IpAddress; readonly port?: number };
   readonly sockets?: SocketSource;
 }
 
-/** Opens a UDP socket and a TCP server on the same port. Rejects with GOSSIP_UNREACHABLE when they cannot be bound. */
+/** Listens for UDP and TCP on the same port. Rejects with GOSSIP_UNREACHABLE if binding fails. */
 export async function openSocketTransport(init: SocketTransportInit): Promise<Transport> {
   const { bind, advertise, sockets = processSockets } = init;
   for (let attempt = 1; ; attempt++) {
@@ -76,17 +75,17 @@ class SocketTransport implements Transport {
     this.socketAddress = socketAddress;
     this.#sockets = source;
     this.#isIpv6 = udp.address().family === "IPv6";
-    udp.on("error", () => {}); // a packet could not be sent, which counts as lost
+    udp.on("error", () => {}); // treat a failed send as packet loss
     udp.on("message", (packet, from) =>
       this.#events?.packet(packet, socketAddressOf(from.address, from.port)),
     );
     tcp.maxConnections = maxConnections;
-    tcp.on("error", () => {}); // a connection could not be accepted
+    tcp.on("error", () => {}); // ignore failed accepts
     tcp.on("connection", (socket) => this.#accept(socket));
     try {
       udp.setRecvBufferSize(receiveBufferBytes);
     } catch {
-      // The kernel's default size has to do.
+      // Fall back to the kernel's default size.
     }
   }
 
@@ -97,7 +96,7 @@ class SocketTransport implements Transport {
   send({ address, port }: SocketAddress, packet: Buffer): void {
     if (!this.#isOpen || this.#udp.getSendQueueSize() > maxUnsentBytes) return;
     const target = this.#targetOf(address);
-    // A packet can come from port 0, but Node throws if the answer goes there.
+    // A packet can arrive from port 0, but Node throws if we reply to that port.
     if (target !== undefined && port !== 0) this.#udp.send(packet, port, target, ignore);
   }
 
@@ -111,14 +110,15 @@ class SocketTransport implements Transport {
       isAbandoned = true;
     });
     socket.once("connect", () => {
-      // From now on the stream listens for errors.
+      // The stream handles errors from here on.
       isAbandoned = true;
       this.#dialing.delete(socket);
       outcome.opened(this.#track(socket, to));
     });
     return () => {
       isAbandoned = true;
-      // After an orderly close, the kernel would keep what the peer has not read. Node cannot reset in the other states.
+      // Reset the connection, because after a graceful close the kernel would hold on to data the peer hasn't
+      // read. Node can only reset a fully open socket.
       if (socket.connecting || socket.destroyed || socket.writableEnded) socket.destroy();
       else socket.resetAndDestroy();
     };
@@ -152,8 +152,8 @@ class SocketTransport implements Transport {
   }
 
   /**
-   * Returns the address as this socket needs it: IPv4-mapped for an IPv6 socket. Returns undefined when an IPv4 socket
-   * cannot reach an IPv6 address.
+   * Converts an address to this socket's family, using the IPv4-mapped form on an IPv6 socket. Returns
+   * undefined for an IPv6 address on an IPv4 socket.
    */
   #targetOf(address: IpAddress): string | undefined {
     if (familyOf(address) === 4) return this.#isIpv6 ? `::ffff:${address}` : address;
@@ -163,7 +163,7 @@ class SocketTransport implements Transport {
 
 function ignore(): void {}
 
-/** How long a peer may take to read the rest of an ended stream, in ms. */
+/** How long a peer has to read the remaining data after we end a stream. */
 const lingerMs = 10_000;
 
 class SocketStream implements Stream {
@@ -189,7 +189,7 @@ class SocketStream implements Stream {
   }
 
   end(): void {
-    this.#socket.destroySoon(); // closes when all data is sent, even if the peer keeps the connection open
+    this.#socket.destroySoon(); // closes once flushed, even if the peer keeps its side open
     const deadline = setTimeout(() => this.#socket.destroy(), lingerMs).unref();
     this.#socket.once("close", () => clearTimeout(deadline));
   }
@@ -206,7 +206,7 @@ class SocketStream implements Stream {
   }
 }
 
-/** Parses an address that Node reports. IPv4-mapped IPv6 becomes IPv4, and a zone index ("%eth0") is removed. */
+/** Normalizes an address from Node: unmaps IPv4-mapped IPv6 and strips the zone index ("%eth0"). */
 function socketAddressOf(text: string, port: number): SocketAddress {
   const plain = text.startsWith("::ffff:") && text.includes(".") ? text.slice(7) : text.replace(/%.*$/, "");
   return { address: plain as IpAddress, port };

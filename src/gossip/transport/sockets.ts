@@ -4,17 +4,17 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { familyOf } from "../../core/index.ts";
 import type { SocketAddress } from "./transport.ts";
 
-/** Opens the sockets of a node. {@link processSockets} opens them in the network namespace of the process. */
+/** Socket factory for a gossip node. The default is {@link processSockets}. */
 export interface SocketSource {
-  /** Returns a bound UDP socket. Rejects when it cannot be bound. */
+  /** Returns a bound UDP socket. Rejects if binding fails. */
   udp(socketAddress: SocketAddress): Promise<UdpSocket>;
-  /** Returns a listening TCP server. Rejects when it cannot be bound. */
+  /** Returns a listening TCP server. Rejects if binding fails. */
   tcp(socketAddress: SocketAddress): Promise<Server>;
-  /** Returns a TCP socket that is connecting. */
+  /** Starts a TCP connection and returns the socket without waiting. */
   connect(socketAddress: SocketAddress): Socket;
 }
 
-/** Opens sockets in the network namespace of the process. */
+/** Opens sockets in the process's own network namespace. */
 export const processSockets: SocketSource = {
   udp: bindUdp,
   async tcp({ address, port }) {
@@ -40,8 +40,8 @@ async function bindUdp({ address, port }: SocketAddress): Promise<UdpSocket> {
 }
 
 /**
- * Replaces the name lookup, because packets go to addresses only. Node's own lookup takes a turn of the event loop for
- * each packet.
+ * Bypasses DNS lookup, since destinations are always IP addresses. Node's default lookup costs an event-loop
+ * iteration per packet.
  */
 function lookup(
   address: string,

@@ -8,36 +8,30 @@ export interface SocketAddress {
 
 /** Carries packets and streams between nodes, over real sockets or over a simulated network. */
 export interface Transport {
-  /** Where other nodes reach this node, as they are told. */
+  /** The address advertised to other nodes. */
   readonly socketAddress: SocketAddress;
-  /** Starts to deliver packets and streams. */
+  /** Starts delivering incoming packets and streams. */
   start(events: TransportEvents): void;
-  /**
-   * Sends one datagram, which may be lost. Never throws. The transport may keep `packet`, so it must not be changed
-   * afterwards.
-   */
+  /** Sends a datagram, best effort. Never throws. May retain `packet`, so the caller must not modify it. */
   send(to: SocketAddress, packet: Buffer): void;
   /**
-   * Opens a connection. Returns a function that gives up, and that also closes the connection if it is open already.
-   * There is no timeout; the caller sets one.
+   * Opens a connection. Returns a cancel function, which also closes the connection if it is already open.
+   * The caller is responsible for timeouts.
    */
   dial(to: SocketAddress, outcome: DialOutcome): () => void;
-  /** Stops the delivery, closes all streams, and resolves when the sockets are closed. */
+  /** Stops delivering events and closes all streams. Resolves once the sockets are closed. */
   close(): Promise<void>;
 }
 
-/** Callbacks of a {@link Transport}. They must not throw. */
+/** {@link Transport} callbacks, which must not throw. */
 export interface TransportEvents {
   /** `packet` is valid only during the call. */
   packet(packet: Buffer, from: SocketAddress): void;
-  /** Another node connected. */
+  /** Called for each inbound connection. */
   stream(stream: Stream): void;
 }
 
-/**
- * Callbacks for the result of {@link Transport.dial}. At most one of them is called, once, and never before `dial` has
- * returned.
- */
+/** Callbacks for {@link Transport.dial}. At most one fires, only once, and never synchronously. */
 export interface DialOutcome {
   opened(stream: Stream): void;
   failed(why: string): void;
@@ -46,20 +40,20 @@ export interface DialOutcome {
 /** A connection to another node. */
 export interface Stream {
   readonly remote: SocketAddress;
-  /** Sets the receiver of the stream's events. Must be called at once, because earlier events are lost. */
+  /** Registers the event handlers. Call it immediately, because events are not buffered. */
   listen(events: StreamEvents): void;
   write(bytes: Uint8Array): void;
-  /** Closes the stream after all written data was sent. */
+  /** Closes the stream after flushing pending writes. */
   end(): void;
-  /** Closes the stream at once. No event follows. */
+  /** Closes the stream immediately. No further events are emitted. */
   destroy(): void;
 }
 
-/** Callbacks of a {@link Stream}. They must not throw. */
+/** {@link Stream} callbacks, which must not throw. */
 export interface StreamEvents {
   /** `chunk` is valid only during the call. */
   data(chunk: Uint8Array): void;
-  /** The other side closed the stream, or the connection broke. No event follows. */
+  /** Called when the peer closes the stream or the connection fails. Always the last event. */
   closed(): void;
 }
 

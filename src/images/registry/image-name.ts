@@ -1,10 +1,10 @@
-// The names of images: [REGISTRY/]REPOSITORY[:TAG][@DIGEST] (github.com/distribution/reference, "Grammar").
+// Image references: [REGISTRY/]REPOSITORY[:TAG][@DIGEST] (github.com/distribution/reference, "Grammar").
 
 import { WeftError } from "../../core/index.ts";
 
-/** The parts of an image's name, with their defaults. */
+/** A parsed image reference, with defaults applied. */
 export interface ImageName {
-  /** A host, perhaps with a port. */
+  /** Host with an optional port. */
   readonly registry: string;
   readonly repository: string;
   /** Undefined only if the name has a digest. */
@@ -12,7 +12,7 @@ export interface ImageName {
   readonly digest: string | undefined;
 }
 
-/** Docker Hub, the registry of names without one. */
+/** Docker Hub, the default registry. */
 export const hub = "docker.io";
 const otherNamesOfHub = ["index.docker.io", "registry-1.docker.io"];
 
@@ -20,7 +20,7 @@ const registryForm = /^([a-z0-9][a-z0-9.-]*|\[[0-9a-f:]+\])(:\d{1,5})?$/i;
 const componentForm = /^[a-z0-9]+(?:(?:\.|_{1,2}|-+)[a-z0-9]+)*$/;
 const longestName = 255;
 
-/** Reads an image's name. Throws INVALID_NAME. */
+/** Parses an image reference. Throws INVALID_NAME. */
 export function parseImageName(text: string): ImageName {
   const [, path = "", tag, digest] =
     /^([^@]+?)(?::(\w[\w.-]{0,127}))?(?:@(sha256:[0-9a-f]{64}))?$/.exec(text) ?? [];
@@ -42,7 +42,7 @@ export function parseImageName(text: string): ImageName {
   return { registry, repository: repository.join("/"), tag: tag ?? (digest ? undefined : "latest"), digest };
 }
 
-/** Returns the registry that a host or a URL means, such as `https://index.docker.io/v1/`. */
+/** Normalizes a host or URL, such as `https://index.docker.io/v1/`, to a registry name. */
 export function registryOf(text: string): string {
   const [host = ""] = text
     .replace(/^https?:\/\//, "")
@@ -51,7 +51,7 @@ export function registryOf(text: string): string {
   return otherNamesOfHub.includes(host) ? hub : host;
 }
 
-/** Returns the one text for all spellings of a name. A digest makes the tag meaningless. */
+/** Returns the canonical, fully qualified name. A digest takes precedence over the tag. */
 export function fullName({ registry, repository, tag, digest }: ImageName): string {
   return `${registry}/${repository}${digest === undefined ? `:${tag}` : `@${digest}`}`;
 }
@@ -61,7 +61,7 @@ export function canonicalName(text: string): string {
   return fullName(parseImageName(text));
 }
 
-/** Returns a {@link fullName} as users write it. */
+/** Abbreviates a {@link fullName} to its familiar form, without the Docker Hub prefix. */
 export function shortName(full: string): string {
   return full.replace(/^docker\.io\/(library\/(?!.*\/))?/, "");
 }

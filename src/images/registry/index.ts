@@ -1,4 +1,4 @@
-// The command line needs these too, and starts sooner without the rest of src/images.
+// A separate entry point for the CLI, which starts faster without loading the rest of src/images.
 
 export {
   canonicalName,

@@ -1,4 +1,4 @@
-// A user's logins at registries. weft, Docker and Podman have files of the same form (containers-auth.json(5)).
+// Per-user registry credentials. weft, Docker and Podman share one file format (containers-auth.json(5)).
 
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
@@ -9,7 +9,10 @@ import { type ImageName, registryOf } from "./image-name.ts";
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
-/** Returns the user's login for a repository: that of `weft login`, or else of `docker login` or `podman login`. Throws INVALID_CONFIG. */
+/**
+ * Returns the user's credentials for a repository from `weft login`, falling back to `docker login` and then
+ * `podman login`. Throws INVALID_CONFIG.
+ */
 export function findLogin(
   { registry: Registry, repository }: Pick<ImageName, "registry" | "repository">,
   variables: Variables,
@@ -22,7 +25,8 @@ export function findLogin(
     readLogins(ownFile(variables)),
     ...[join(DOCKER_CONFIG, "config.json"), join(ofPodman, "auth.json")].map(readOthersLogins),
   ];
-  // Podman's logins may be for a part of a registry. The narrowest one counts. The path of a URL names no such part.
+  // Podman credentials can be scoped to a path within a registry, and the most specific match wins. The path
+  // in a full URL is not a scope.
   const partOf = (server: string) => /^[^/]+\/([^/].*?)\/*$/.exec(server)?.[1] ?? "";
   for (const logins of files)
     for (const [server, auth] of [...logins].sort(([a], [b]) => partOf(b).length - partOf(a).length)) {
@@ -38,11 +42,11 @@ function readOthersLogins(file: string): Map<string, string> {
   try {
     return readLogins(file);
   } catch {
-    return new Map(); // another program's broken file must not stop each `weft run`. A pull that needs a login says so
+    return new Map(); // another tool's corrupt file must not break `weft run`; pulls report missing auth
   }
 }
 
-/** Writes a login to weft's own file, which only the user can read. Returns the file's path. Throws INVALID_CONFIG. */
+/** Saves credentials to weft's auth file (mode 0600) and returns its path. Throws INVALID_CONFIG. */
 export function saveLogin({ Registry, Username, Password }: AuthConfig, variables: Variables): string {
   const file = ownFile(variables);
   writeLogins(
@@ -52,7 +56,7 @@ export function saveLogin({ Registry, Username, Password }: AuthConfig, variable
   return file;
 }
 
-/** Removes a login from weft's own file. Returns false if the file has none. Throws INVALID_CONFIG. */
+/** Removes credentials from weft's auth file. Returns false if there were none. Throws INVALID_CONFIG. */
 export function forgetLogin(registry: string, variables: Variables): boolean {
   const file = ownFile(variables);
   const logins = readLogins(file);
@@ -65,14 +69,14 @@ function ownFile({ HOME = homedir(), XDG_CONFIG_HOME }: Variables): string {
   return join(XDG_CONFIG_HOME || join(HOME, ".config"), "weft/auth.json");
 }
 
-/** Returns NAME:PASSWORD in base64 by server. The checks need no schema, because zod would slow the start of `weft run`. */
+/** Maps each server to its base64 NAME:PASSWORD. Avoids zod, which would slow down `weft run` startup. */
 function readLogins(file: string): Map<string, string> {
   let content: unknown;
   try {
     content = JSON.parse(readFileSync(file, "utf8") || "{}");
   } catch (error) {
-    if (!(error instanceof SyntaxError)) return new Map(); // the user has no such file, or may not read it
-    // The parser's message would quote the file.
+    if (!(error instanceof SyntaxError)) return new Map(); // the file is missing or unreadable
+    // Omit the parser's message, which could leak credentials from the file.
     throw new WeftError(
       "INVALID_CONFIG",
       `${file} is not valid JSON: mend it, or remove it and log in again`,

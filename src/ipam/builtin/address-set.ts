@@ -14,21 +14,22 @@ import {
 import { maxBitmapSize, SparseBitmap } from "./sparse-bitmap.ts";
 
 /**
- * The position of an address in its pool: a region of at most 2^48 addresses, and an offset within the region. The
- * offset is always an exact number. A pool of up to 48 host bits (every IPv4 pool) is one region, number 0.
+ * An address's position in its pool, split into a region of up to 2^48 addresses and an offset, so that the
+ * offset is always a safe integer. Pools with up to 48 host bits, including all IPv4 pools, only use region
+ * 0.
  */
 export interface Position {
   readonly region: bigint;
   readonly low: number;
 }
 
-/** A range of positions, both ends included. */
+/** An inclusive range of positions. */
 export interface AddressRange {
   readonly first: Position;
   readonly last: Position;
 }
 
-/** The taken addresses of one pool, IPv4 or IPv6, of any size. */
+/** The set of allocated addresses in an IPv4 or IPv6 pool of any size. */
 export class AddressSet {
   readonly #layout: AddressLayout;
   readonly #bitmaps = new Map<bigint, SparseBitmap>();
@@ -37,12 +38,12 @@ export class AddressSet {
     this.#layout = layoutOf(prefix);
   }
 
-  /** The range of the whole pool. */
+  /** The range covering the entire pool. */
   get range(): AddressRange {
     return this.#layout;
   }
 
-  /** Number of addresses in one region of a {@link Position}. */
+  /** Number of addresses per region; see {@link Position}. */
   get regionSize(): number {
     return this.#layout.regionSize;
   }
@@ -63,12 +64,12 @@ export class AddressSet {
     return this.#layout.address(position);
   }
 
-  /** Whether the address at `position` is taken. */
+  /** Whether the address at `position` is allocated. */
   has({ region, low }: Position): boolean {
     return this.#bitmaps.get(region)?.has(low) ?? false;
   }
 
-  /** Takes the address at `position`. Returns false when it was already taken. */
+  /** Marks an address as allocated. Returns false if it already was. */
   add({ region, low }: Position): boolean {
     return this.#bitmap(region).add(low);
   }
@@ -81,10 +82,10 @@ export class AddressSet {
     return true;
   }
 
-  /** Takes the lowest free address from `first` to `last`, both included. Returns undefined when all are taken. */
+  /** Allocates the lowest free address in an inclusive range. Returns undefined if the range is full. */
   takeLowest({ first, last }: AddressRange): Position | undefined {
     let from = first.low;
-    // Only pools with more than 2^48 addresses have several regions, and such a region is hardly ever full.
+    // This almost always runs once: only pools over 2^48 addresses have multiple regions.
     for (let region = first.region; region <= last.region; region++) {
       const low = this.#bitmaps.get(region)?.nextFree(from) ?? from;
       const end = region === last.region ? last.low : this.#layout.regionSize - 1;
@@ -97,7 +98,7 @@ export class AddressSet {
     return undefined;
   }
 
-  /** Counts the taken addresses in a range. */
+  /** Counts the allocated addresses in a range. */
   count({ first, last }: AddressRange): bigint {
     let total = 0n;
     for (const [region, bitmap] of this.#bitmaps) {
@@ -118,7 +119,7 @@ export class AddressSet {
   }
 }
 
-/** Converts between the addresses of one prefix and their positions. Both have the same order. */
+/** An order-preserving mapping between a prefix's addresses and their positions. */
 export interface AddressLayout {
   /** Number of addresses in a region; a power of two. */
   readonly regionSize: number;
@@ -129,14 +130,13 @@ export interface AddressLayout {
   address(position: Position): IpAddress;
 }
 
-/** Returns the layout of `prefix`. */
 export function layoutOf(prefix: Prefix): AddressLayout {
   const hostBits = bitsOf(familyOf(prefix)) - lengthOf(prefix);
   if (familyOf(prefix) === 4) return ipv4Layout(prefix, 2 ** hostBits);
   return ipv6Layout(prefix, hostBits);
 }
 
-// No bigint and no byte arrays for IPv4, because every container start takes this path.
+// Avoids bigints and byte arrays, because the IPv4 path runs on every container start.
 function ipv4Layout(prefix: Prefix, size: number): AddressLayout {
   const base = ipv4Number(firstAddress(prefix));
   return {
@@ -189,7 +189,7 @@ function readRegion(bytes: Uint8Array): bigint {
   return (BigInt(readNumber(bytes, 0, 4)) << 48n) | BigInt(readNumber(bytes, 4, lowStart));
 }
 
-/** Reads at most six bytes in network order. */
+/** Reads a big-endian integer of up to six bytes. */
 function readNumber(bytes: Uint8Array, start: number, end: number): number {
   let value = 0;
   for (let i = start; i < end; i++) value = value * 256 + (bytes[i] ?? 0);
@@ -212,7 +212,7 @@ function shareBits(a: Uint8Array, b: Uint8Array, count: number): boolean {
   return rest === 0 || ((a[whole] ?? 0) ^ (b[whole] ?? 0)) >>> (8 - rest) === 0;
 }
 
-/** Converts a canonical IPv4 address to its value, 0 to 2^32 - 1. */
+/** Converts a canonical IPv4 address to an unsigned 32-bit integer. */
 function ipv4Number(address: IpAddress): number {
   let value = 0;
   let part = 0;
@@ -230,5 +230,5 @@ function ipv4Number(address: IpAddress): number {
 
 function ipv4Text(value: number): Ipv4 {
   const text = `${value >>> 24}.${(value >>> 16) & 255}.${(value >>> 8) & 255}.${value & 255}`;
-  return text as Ipv4; // four decimal bytes are the canonical text
+  return text as Ipv4; // dotted decimal is already canonical
 }

@@ -16,9 +16,9 @@ import {
   WeftError,
 } from "../../core/index.ts";
 
-/** Address space for networks of one host. */
+/** Address space for single-host networks. */
 export const localAddressSpace = "LocalDefault";
-/** Address space for networks of a whole cluster. */
+/** Address space for cluster-wide networks. */
 export const globalAddressSpace = "GlobalDefault";
 
 /** A block that is divided into subnets; one entry of Docker's `default-address-pools`. */
@@ -28,16 +28,16 @@ export interface AddressPool {
   readonly size: number;
 }
 
-/** The blocks that subnets are chosen from, by address family. They are sorted and do not overlap. */
+/** The blocks that subnets are allocated from, per address family. Sorted and non-overlapping. */
 export type PredefinedPools = Readonly<Record<Family, readonly AddressPool[]>>;
 
-/** An entry of `default-address-pools` as the user writes it. */
+/** An unvalidated `default-address-pools` entry. */
 export interface AddressPoolConfig {
   readonly base: string;
   readonly size: number;
 }
 
-/** The default IPv4 subnets for networks of one host, as in Docker: 15 of /16 and 16 of /20. */
+/** Default IPv4 pools for single-host networks, matching Docker: 15 /16 subnets and 16 /20 subnets. */
 export const localIpv4Pools: readonly AddressPool[] = [
   pool("172.17.0.0/16", 16),
   pool("172.18.0.0/16", 16),
@@ -48,12 +48,12 @@ export const localIpv4Pools: readonly AddressPool[] = [
   pool("192.168.0.0/16", 20),
 ];
 
-/** The default IPv4 subnets for networks of a cluster, as in Docker: 65,536 of /24. */
+/** Default IPv4 pool for cluster-wide networks, matching Docker: 65,536 /24 subnets. */
 export const globalIpv4Pools: readonly AddressPool[] = [pool("10.0.0.0/8", 24)];
 
 /**
- * Returns the host's own /48 of unique local addresses (RFC 4193), divided into /64 subnets. The prefix is fd followed
- * by the low 40 bits of the first 8 bytes of sha256(`hostId`), so two hosts hardly ever get the same one. Docker uses
+ * Returns this host's unique local /48 (RFC 4193), divided into /64 subnets. The prefix is fd followed by the
+ * low 40 bits of the first 8 bytes of sha256(`hostId`), so collisions between hosts are unlikely. Docker uses
  * the same formula (moby: daemon/daemon.go, deriveULABaseNetwork).
  */
 export function uniqueLocalPool(hostId: string): AddressPool {
@@ -65,8 +65,8 @@ export function uniqueLocalPool(hostId: string): AddressPool {
 }
 
 /**
- * Checks and sorts the entries of `default-address-pools`. Clears host bits, and drops an entry that lies within another
- * one. Throws INVALID_POOL with the index of the first invalid entry.
+ * Validates and sorts `default-address-pools`, clearing host bits and dropping entries contained in another
+ * entry. Throws INVALID_POOL with the index of the first invalid entry.
  */
 export function parseAddressPools(entries: readonly AddressPoolConfig[]): PredefinedPools {
   const pools = entries.map(parseAddressPool).sort((a, b) => comparePrefixes(a.base, b.base));

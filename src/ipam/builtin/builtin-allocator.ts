@@ -36,29 +36,28 @@ import {
 } from "./address-spaces.ts";
 import { PoolTable, type Slice } from "./pool-table.ts";
 
-/** Configuration of the builtin allocator. */
 export interface BuiltinOptions {
-  /** Permanent identifier of this host. The host's IPv6 subnets are derived from it. */
+  /** Stable host ID, used to derive the host's IPv6 subnets. */
   readonly hostId: string;
-  /** Replaces the default pools of LocalDefault. A family without an entry keeps its defaults. */
+  /** Overrides the LocalDefault pools. An address family with no entries keeps its defaults. */
   readonly localPools?: readonly AddressPoolConfig[];
-  /** The same for GlobalDefault, which has no IPv6 pools by default. */
+  /** Overrides the GlobalDefault pools, which are IPv4-only by default. */
   readonly globalPools?: readonly AddressPoolConfig[];
 }
 
-/** Usage of a pool. */
+/** Address utilization of a pool. */
 export interface PoolStatus {
-  /** Taken addresses in the whole pool, including reserved ones such as the broadcast address. */
+  /** Allocated addresses in the whole pool, including reserved ones such as the broadcast address. */
   readonly inUse: bigint;
   /** Free addresses in the sub-pool, or in the whole pool when there is no sub-pool. */
   readonly available: bigint;
 }
 
-/** The parts of a builtin pool's id. */
+/** A parsed pool ID from the built-in driver. */
 export interface PoolKey {
   readonly addressSpace: string;
   readonly pool: Prefix;
-  /** The part of the pool that addresses are chosen from (`--ip-range`), if the request named one. */
+  /** The range that addresses are allocated from (`--ip-range`), if one was requested. */
   readonly subPool: Prefix | undefined;
 }
 
@@ -70,8 +69,8 @@ interface Lease {
 type Space = Readonly<Record<Family, PoolTable>>;
 
 /**
- * The default IPAM driver. Chooses the lowest free subnet and address. Keeps its state in memory only: after a restart,
- * {@link restoreLeases} fills it from the store.
+ * The default IPAM driver, which allocates the lowest free subnet and address. State is kept in memory and
+ * rebuilt from the store by {@link restoreLeases} after a restart.
  */
 export class BuiltinAllocator implements IpamAllocator {
   readonly name = "default";
@@ -80,7 +79,7 @@ export class BuiltinAllocator implements IpamAllocator {
   readonly #spaces: ReadonlyMap<string, Space>;
   readonly #leases = new Map<PoolId, Lease>();
 
-  /** Throws INVALID_POOL for an invalid entry of `localPools` or `globalPools`. */
+  /** Throws INVALID_POOL if `localPools` or `globalPools` has an invalid entry. */
   constructor({ hostId, localPools = [], globalPools = [] }: BuiltinOptions) {
     const local = withDefaults(localPools, { 4: localIpv4Pools, 6: [uniqueLocalPool(hostId)] });
     const global = withDefaults(globalPools, { 4: globalIpv4Pools, 6: [] });
@@ -137,30 +136,30 @@ export class BuiltinAllocator implements IpamAllocator {
   releaseAddress(poolId: PoolId, address: IpAddress): void {
     const slice = this.#slice(poolId);
     const position = positionIn(slice, address);
-    // Reserved addresses (network, broadcast) were never leased and must stay taken.
+    // Reserved addresses (network, broadcast) are never leased and must not be freed.
     if (slice.pool.reserved.some(({ region, low }) => region === position.region && low === position.low))
       return;
     slice.pool.addresses.delete(position);
   }
 
-  /** Allocates a pool that was allocated before a restart. Throws INVALID_POOL or POOL_OVERLAP. */
+  /** Restores a pool allocation after a restart. Throws INVALID_POOL or POOL_OVERLAP. */
   restorePool(poolId: PoolId): void {
     const key = parsePoolId(poolId);
     const table = this.#space(key.addressSpace)[familyOf(key.pool)];
     this.#remember(key, table.restore(key.pool, key.subPool));
   }
 
-  /** Takes an address that was leased before a restart. Throws INVALID_POOL, ADDRESS_OUT_OF_RANGE or ADDRESS_IN_USE. */
+  /** Restores a lease after a restart. Throws INVALID_POOL, ADDRESS_OUT_OF_RANGE or ADDRESS_IN_USE. */
   restoreAddress(poolId: PoolId, address: IpAddress): void {
     this.#take(this.#slice(poolId), address);
   }
 
-  /** The ids of the allocated pools. */
+  /** Returns the IDs of all allocated pools. */
   pools(): Iterable<PoolId> {
     return this.#leases.keys();
   }
 
-  /** Returns the usage of a pool. The time grows with the stored size of its bitmap. Throws INVALID_POOL. */
+  /** Returns a pool's utilization, in time proportional to its bitmap size. Throws INVALID_POOL. */
   poolStatus(poolId: PoolId): PoolStatus {
     const { pool, range } = this.#slice(poolId);
     const regionSize = BigInt(pool.addresses.regionSize);
@@ -172,7 +171,7 @@ export class BuiltinAllocator implements IpamAllocator {
     };
   }
 
-  /** Returns the size of a pool's bitmap in bytes, without the maps and objects around it. */
+  /** Returns the size of a pool's bitmap in bytes, excluding map and object overhead. */
   bitmapBytes(poolId: PoolId): number {
     return this.#slice(poolId).pool.addresses.byteLength;
   }
@@ -211,7 +210,7 @@ function newSpace(pools: PredefinedPools): Space {
   return { 4: new PoolTable(4, pools[4]), 6: new PoolTable(6, pools[6]) };
 }
 
-/** Takes the first free address after the last one chosen. Starts over at the beginning when the range ends. */
+/** Allocates the next free address after the cursor, wrapping around at the end of the range. */
 function takeNext({ pool, range, cursor }: Slice): Position | undefined {
   if (cursor === undefined) return pool.addresses.takeLowest(range);
   const first = { region: cursor.region, low: cursor.low + 1 };
@@ -226,12 +225,15 @@ function positionIn(slice: Slice, address: IpAddress): Position {
   });
 }
 
-/** Formats a pool id: `LocalDefault/172.27.0.0/16`, or `LocalDefault/172.27.0.0/16/172.27.3.0/24` with a sub-pool. */
+/**
+ * Formats a pool ID: `LocalDefault/172.27.0.0/16`, or `LocalDefault/172.27.0.0/16/172.27.3.0/24` with a
+ * sub-pool.
+ */
 export function formatPoolId({ addressSpace, pool, subPool }: PoolKey): PoolId {
   return subPool === undefined ? `${addressSpace}/${pool}` : `${addressSpace}/${pool}/${subPool}`;
 }
 
-/** Parses an id that {@link formatPoolId} returned. Throws INVALID_POOL. */
+/** Parses an ID produced by {@link formatPoolId}. Throws INVALID_POOL. */
 export function parsePoolId(poolId: PoolId): PoolKey {
   const parts = poolId.split("/");
   const [addressSpace = "", address, length, subAddress, subLength] = parts;
@@ -248,12 +250,12 @@ export function parsePoolId(poolId: PoolId): PoolKey {
   }
 }
 
-/** A parsed pool request: any free subnet (of prefix length `size`, if given), or one that the caller names. */
+/** A parsed request for either a specific subnet or any free one, optionally of prefix length `size`. */
 type WantedPool =
   | { readonly kind: "any"; readonly size: number | undefined }
   | { readonly kind: "static"; readonly pool: Prefix; readonly subPool: Prefix | undefined };
 
-/** Parses a pool request. Clears host bits, and limits a sub-pool to its pool. Throws INVALID_POOL. */
+/** Parses a pool request, clearing host bits and clamping the sub-pool to the pool. Throws INVALID_POOL. */
 function readPoolRequest(request: PoolRequest): WantedPool {
   const { addressSpace, pool: poolText = "", subPool: subPoolText = "", family } = request;
   const unreadable = (what: string, cause?: unknown) =>

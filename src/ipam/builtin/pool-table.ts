@@ -12,18 +12,18 @@ import { type AddressRange, AddressSet, type Position } from "./address-set.ts";
 import type { AddressPool } from "./address-spaces.ts";
 import { bitsOfPrefix, type PrefixBits, PrefixTrie, prefixFromBits } from "./prefix-trie.ts";
 
-/** An allocated subnet and its taken addresses. The subnet's sub-pools share one Pool. */
+/** An allocated subnet and its used addresses, shared by all of its sub-pools. */
 export interface Pool {
   readonly prefix: Prefix;
   readonly addresses: AddressSet;
   readonly reserved: readonly Position[];
 }
 
-/** The meaning of one pool id: a pool, and the part of it that addresses are chosen from. */
+/** A pool and the range within it that addresses are allocated from. Each pool ID maps to one slice. */
 export interface Slice {
   readonly pool: Pool;
   readonly range: AddressRange;
-  /** The last address chosen. Serial allocation continues after it. */
+  /** The most recently allocated address. Serial allocation resumes after it. */
   cursor: Position | undefined;
 }
 
@@ -35,18 +35,18 @@ interface Predefined {
 interface Entry {
   readonly pool: Pool;
   readonly bits: PrefixBits;
-  /** Set while the pool itself is allocated, not only its sub-pools. */
+  /** Set if the entire pool is allocated, rather than just sub-pools. */
   whole: Slice | undefined;
   readonly children: Map<Prefix, Slice>;
 }
 
 /**
- * The pools of one address family in one address space. A pool exists while the pool itself or one of its sub-pools is
- * allocated.
+ * The pools of one address family in one address space. A pool exists as long as it or any of its sub-pools
+ * is allocated.
  *
- * The overlap rules are Docker's (moby: daemon/libnetwork/ipams/defaultipam/address_space.go, allocateSubnetL). A
- * request without a sub-pool must not overlap any pool. A request with a sub-pool is refused only when the same
- * sub-pool is already allocated. The sub-pools of one pool share its addresses.
+ * Overlap rules follow Docker (moby: daemon/libnetwork/ipams/defaultipam/address_space.go, allocateSubnetL).
+ * A request without a sub-pool must not overlap any pool. A request with a sub-pool is rejected only if that
+ * exact sub-pool is already allocated. Sub-pools share their parent's address set.
  */
 export class PoolTable {
   readonly #family: Family;
@@ -54,13 +54,13 @@ export class PoolTable {
   readonly #taken = new PrefixTrie();
   readonly #entries = new Map<Prefix, Entry>();
 
-  /** `predefined` must be of `family` and sorted, as {@link parseAddressPools} returns it. */
+  /** `predefined` must match `family` and be sorted, as returned by {@link parseAddressPools}. */
   constructor(family: Family, predefined: readonly AddressPool[]) {
     this.#family = family;
     this.#predefined = predefined.map(({ base, size }) => ({ base: bitsOfPrefix(base), size }));
   }
 
-  /** Allocates `prefix`, or only its part `subPool`. Throws POOL_OVERLAP. */
+  /** Allocates `prefix`, or just `subPool` within it. Throws POOL_OVERLAP. */
   allocate(prefix: Prefix, subPool: Prefix | undefined): Slice {
     const bits = bitsOfPrefix(prefix);
     const refused = subPool === undefined ? this.#taken.overlaps(bits) : this.find(prefix, subPool);
@@ -75,10 +75,10 @@ export class PoolTable {
   }
 
   /**
-   * Allocates the lowest predefined subnet that overlaps neither an allocated pool nor a prefix in `exclude` or `avoid`. If there is
-   * none, it takes a part of the broadest prefix in `avoid` that has room, but never a whole one. `size` is the wanted prefix
-   * length; when undefined, each predefined block has its own. Throws POOLS_EXHAUSTED when no subnet is free, and INVALID_POOL when
-   * no predefined block is large enough for `size`.
+   * Allocates the lowest predefined subnet that overlaps no allocated pool and nothing in `exclude` or
+   * `avoid`. Failing that, it uses part (never all) of the broadest `avoid` prefix with free space. `size` is
+   * the prefix length, and defaults to each block's configured size. Throws POOLS_EXHAUSTED if no subnet is
+   * free, or INVALID_POOL if no block is large enough for `size`.
    */
   allocateAny(size: number | undefined, exclude: readonly Prefix[], avoid: readonly Prefix[]): Slice {
     const pools = this.#predefined.filter(({ base }) => size === undefined || base.length <= size);
@@ -107,8 +107,8 @@ export class PoolTable {
   }
 
   /**
-   * Allocates a pool that was allocated before a restart. Does not check for overlaps, because the overlap rules accept
-   * some pools only in a certain order. Throws POOL_OVERLAP when the same pool is already allocated.
+   * Restores a pool allocation after a restart. Skips the overlap check, whose result depends on allocation
+   * order. Throws POOL_OVERLAP if the exact same pool is already allocated.
    */
   restore(prefix: Prefix, subPool: Prefix | undefined): Slice {
     if (this.find(prefix, subPool) !== undefined) return this.allocate(prefix, subPool);
@@ -121,7 +121,7 @@ export class PoolTable {
     return subPool === undefined ? entry?.whole : entry?.children.get(subPool);
   }
 
-  /** Releases a slice. Returns false when it is not allocated. The pool is removed with its last slice. */
+  /** Releases a slice, and its pool if no slices remain. Returns false if the slice wasn't allocated. */
   release(prefix: Prefix, subPool: Prefix | undefined): boolean {
     const entry = this.#entries.get(prefix);
     if (entry === undefined || this.find(prefix, subPool) === undefined) return false;
@@ -154,7 +154,7 @@ export class PoolTable {
   }
 }
 
-/** Returns the largest prefixes as text. */
+/** Formats the five largest prefixes for an error message. */
 function listOf(prefixes: readonly Prefix[]): string {
   const sorted = [...new Set(prefixes)].sort((a, b) => lengthOf(a) - lengthOf(b));
   const more = sorted.length > 5 ? ` and ${sorted.length - 5} more subnets` : "";
@@ -169,9 +169,9 @@ function newPool(prefix: Prefix): Pool {
 }
 
 /**
- * Returns the addresses that no interface may have. These are the first address of each subnet (IPv4: network address;
- * IPv6: subnet-router anycast address, RFC 4291 §2.6.1) and the last IPv4 address (broadcast). Subnets of one or two
- * addresses reserve none (RFC 3021 for IPv4, RFC 6164 for IPv6).
+ * Returns the addresses that can't be assigned: the first address in the subnet (the IPv4 network address, or
+ * the IPv6 subnet-router anycast address, RFC 4291 §2.6.1) and the IPv4 broadcast address. Subnets with one
+ * or two addresses reserve none (RFC 3021 for IPv4, RFC 6164 for IPv6).
  */
 function reservedPositions(prefix: Prefix, { first, last }: AddressRange): readonly Position[] {
   if (first.region === last.region && last.low - first.low < 2) return [];

@@ -1,6 +1,6 @@
 import { addressFromBytes, addressPart, addressToBytes, lengthOf, type Prefix } from "../../core/index.ts";
 
-/** The node of one prefix. The tree has no node without a taken prefix at or below it. */
+/** A trie node for one prefix. Every node has an allocated prefix at or below it. */
 interface Node {
   taken: boolean;
   zero: Node | undefined;
@@ -9,41 +9,39 @@ interface Node {
   free: number;
 }
 
-/** A prefix in the form that the tree reads. */
+/** The binary representation of a prefix used by the trie. */
 export interface PrefixBits {
   /** The first address of the prefix. */
   readonly bytes: Uint8Array;
   readonly length: number;
 }
 
-/** Converts a prefix to {@link PrefixBits}. */
 export function bitsOfPrefix(prefix: Prefix): PrefixBits {
   return { bytes: addressToBytes(addressPart(prefix)), length: lengthOf(prefix) };
 }
 
-/** Converts {@link PrefixBits} back to a prefix. */
 export function prefixFromBits({ bytes, length }: PrefixBits): Prefix {
   return `${addressFromBytes(bytes)}/${length}` as Prefix; // the bits after `length` are all zero
 }
 
 /**
- * A binary tree of the taken prefixes of one address family. Taken prefixes may contain each other. `overlaps` takes at
- * most one step per bit of the prefix, however many prefixes are taken.
+ * A binary trie of the allocated prefixes in one address family. Prefixes may be nested. `overlaps` is
+ * O(prefix length), regardless of how many prefixes are allocated.
  */
 export class PrefixTrie {
   #root: Node | undefined;
 
-  /** Marks `prefix` as taken. It must not be marked already. */
+  /** Inserts `prefix`, which must not already be present. */
   add(prefix: PrefixBits): void {
     this.#root = add(this.#root, prefix, 0);
   }
 
-  /** Removes the mark of `prefix`. Does nothing when `prefix` itself is not marked. */
+  /** Removes `prefix`. Does nothing unless there is an exact match. */
   delete(prefix: PrefixBits): void {
     this.#root = remove(this.#root, prefix, 0);
   }
 
-  /** Whether a taken prefix contains, equals, or lies within the given prefix. */
+  /** Whether any allocated prefix contains, equals or is contained in the given prefix. */
   overlaps({ bytes, length }: PrefixBits): boolean {
     let node = this.#root;
     for (let depth = 0; node !== undefined && depth < length; depth++) {
@@ -53,7 +51,7 @@ export class PrefixTrie {
     return node !== undefined;
   }
 
-  /** Returns the lowest prefix of `length` bits in `base` that overlaps no taken prefix and none in `exclude`. */
+  /** Returns the lowest free prefix of `length` bits within `base` that doesn't overlap `exclude`. */
   lowestFree(base: PrefixBits, length: number, exclude: readonly PrefixBits[]): PrefixBits | undefined {
     if (length < base.length) return undefined;
     let node = this.#root;
@@ -102,8 +100,9 @@ function measured(node: Node, depth: number): Node {
 }
 
 /**
- * Finds the lowest free prefix of `length` bits below `node` and writes its bits, from `depth` on, to `path`. Returns
- * false and leaves those bits zero when there is none. `near` holds the excluded prefixes that overlap the path so far.
+ * Finds the lowest free prefix of `length` bits below `node` and writes it to `path`, starting at bit
+ * `depth`. If there is none, returns false and leaves those bits zero. `near` holds the excluded prefixes
+ * that overlap the path so far.
  */
 function search(
   node: Node | undefined,

@@ -1,17 +1,18 @@
-/** Number of bits in a full-size chunk. A smaller bitmap is one chunk of its own size. */
+/** Number of bits per chunk. Smaller bitmaps use a single, shorter chunk. */
 const chunkBits = 8192;
 
 /**
- * Up to {@link chunkBits} bits. At least one bit is set. The encoding depends on the content:
+ * A non-empty block of up to {@link chunkBits} bits, in one of three encodings:
  * - n (zero or positive): only bit n is set.
  * - ~n (negative): only bit n is clear.
- * - An array of 32-bit words: all other contents.
+ * - An array of 32-bit words: anything else.
  *
- * So scattered addresses in an IPv6 /64 need no array each, and neither does one released address in a full chunk.
+ * This avoids allocating an array for each scattered address in an IPv6 /64, or for a single address released
+ * from a full chunk.
  */
 type Chunk = number | Uint32Array;
 
-/** The largest bitmap, in bits. Every index up to 2^48 is an exact number. */
+/** Maximum bitmap size in bits. Every index up to 2^48 is a safe integer. */
 export const maxBitmapSize = 2 ** 48;
 
 /** One level of the bitmap. Bit i of level n + 1 is set when chunk i of level n is full. */
@@ -22,17 +23,18 @@ interface Level {
 }
 
 /**
- * A set of the numbers 0 to size - 1. It needs little memory when it is nearly empty, nearly full, or filled from the
- * bottom. It finds the lowest free number in O(log size).
+ * A set of integers in [0, size) that finds the lowest free value in O(log size). It uses little memory when
+ * nearly empty, nearly full, or filled sequentially.
  *
- * Level 0 holds the numbers in chunks of 8192 bits. Only partly filled chunks are stored. A full chunk is one set bit
- * in the level above, which has the same structure. So a missing chunk is full when its bit above is set, and empty
- * otherwise. The lowest clear bit of the level above names the first chunk with room.
+ * Level 0 holds the values in 8192-bit chunks, and only partially filled chunks are stored. A full chunk is
+ * represented by one set bit in the next level up, which has the same structure. A missing chunk is therefore
+ * full if its parent bit is set and empty otherwise, and the lowest clear parent bit identifies the first
+ * chunk with free space.
  */
 export class SparseBitmap {
   readonly #size: number;
   readonly #levels: Level[] = [];
-  /** All numbers below this one are in the set, so a search for a free number starts here. */
+  /** Starting point for free-value searches. Every value below it is in the set. */
   #floor = 0;
 
   /** Creates an empty set. `size` must be a power of two, at most {@link maxBitmapSize}. */
@@ -44,7 +46,7 @@ export class SparseBitmap {
     return this.#levels.every((level) => level.chunks.size === 0);
   }
 
-  /** Size of the stored chunks in bytes, without the maps and objects around them. A chunk stored as a number has 8. */
+  /** Size of the stored chunks, excluding map and object overhead. Numeric chunks count as 8 bytes. */
   get byteLength(): number {
     let bytes = 0;
     for (const level of this.#levels) {
@@ -53,7 +55,6 @@ export class SparseBitmap {
     return bytes;
   }
 
-  /** Whether `index` is in the set. */
   has(index: number): boolean {
     return this.#isSet(0, index);
   }
@@ -77,7 +78,7 @@ export class SparseBitmap {
     return this.#nextClear(0, Math.max(from, this.#floor));
   }
 
-  /** Counts the numbers in the set from `first` to `last`, both included. Takes longer the more chunks are stored. */
+  /** Counts the members in [`first`, `last`], in time proportional to the number of stored chunks. */
   count(first: number, last: number): number {
     let total = 0;
     let weight = 1;
@@ -162,7 +163,7 @@ export class SparseBitmap {
   }
 }
 
-/** Counts the numbers from `first` to `last` that the set `bits` of a chunk cover. Each bit covers `weight` numbers. */
+/** Counts the values in [`first`, `last`] covered by `bits`, where each bit represents `weight` values. */
 function countWithin(
   bits: Iterable<number>,
   start: number,
@@ -186,8 +187,8 @@ function chunkHas(chunk: Chunk, index: number): boolean {
 }
 
 /**
- * Sets bit `index`, which must be clear, in a chunk of `size` bits; undefined stands for an empty chunk. Returns the
- * new chunk, or "full" when all bits are set. Changes an array in place.
+ * Sets bit `index`, which must be clear, in a chunk of `size` bits (undefined if empty). Returns the new
+ * chunk, or "full" if all bits are now set. Array chunks are modified in place.
  */
 function chunkWith(chunk: Chunk | undefined, index: number, size: number): Chunk | "full" {
   if (chunk === undefined) return size === 1 ? "full" : index;
@@ -203,8 +204,8 @@ function chunkWith(chunk: Chunk | undefined, index: number, size: number): Chunk
 }
 
 /**
- * Clears bit `index`, which must be set, in a chunk of `size` bits. Returns the new chunk, or undefined when no bit is
- * set any more. Changes an array in place.
+ * Clears bit `index`, which must be set, in a chunk of `size` bits. Returns the new chunk, or undefined if it
+ * is now empty. Array chunks are modified in place.
  */
 function chunkWithout(chunk: Chunk | "full", index: number, size: number): Chunk | undefined {
   if (chunk === "full") return size === 1 ? undefined : ~index;
@@ -219,7 +220,7 @@ function chunkWithout(chunk: Chunk | "full", index: number, size: number): Chunk
   return chunk[index >>> 5] !== 0 || chunk.some((word) => word !== 0) ? chunk : undefined;
 }
 
-/** Returns a chunk with all `size` bits set, for places that cannot store "full". */
+/** Returns an array chunk with all `size` bits set, for cases where the "full" marker can't be used. */
 function fullWords(size: number): Uint32Array {
   return new Uint32Array((size + 31) >>> 5).fill(wordOf(size));
 }
@@ -268,12 +269,12 @@ function* bitsIn(chunk: Chunk, size: number): Iterable<number> {
 function isFull(words: Uint32Array, index: number, size: number): boolean {
   const all = wordOf(size);
   if (words[index >>> 5] !== all) return false;
-  // Addresses are mostly taken from the bottom up, so a clear bit is found soonest from the top.
+  // Scan from the top: addresses are usually allocated bottom-up, so clear bits tend to be there.
   for (let i = words.length - 1; i >= 0; i--) if (words[i] !== all) return false;
   return true;
 }
 
-/** Returns one word of a full chunk of `size` bits, as an unsigned number. */
+/** Returns the unsigned value of each word in a full chunk of `size` bits. */
 function wordOf(size: number): number {
   return size < 32 ? 2 ** size - 1 : 0xffffffff;
 }

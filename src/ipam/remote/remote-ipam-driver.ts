@@ -20,15 +20,15 @@ import type {
   PoolRequest,
 } from "../ipam-driver.ts";
 
-/** What a plugin said about itself. */
+/** Information reported by the plugin during activation. */
 interface Introduction {
   readonly capabilities: IpamCapabilities;
   readonly spaces: AddressSpaces;
 }
 
 /**
- * An IPAM driver in another process, a plugin for Docker. The messages are those of Docker's protocol
- * (https://github.com/moby/moby/blob/master/daemon/libnetwork/docs/ipam.md).
+ * Client for an out-of-process Docker IPAM plugin. The protocol is documented at
+ * https://github.com/moby/moby/blob/master/daemon/libnetwork/docs/ipam.md.
  */
 export class RemoteIpamDriver implements IpamDriver {
   readonly name: string;
@@ -84,7 +84,7 @@ export class RemoteIpamDriver implements IpamDriver {
       if (familyOf(given) !== family) throw this.#refusal("RequestPool", answer, `an IPv${family} pool`);
       return { poolId, pool: given, data: textsOf(Data) };
     } catch (error) {
-      await this.releasePool(poolId).catch(() => {}); // the caller needs the first error
+      await this.releasePool(poolId).catch(() => {}); // preserve the original error
       throw error;
     }
   }
@@ -133,7 +133,7 @@ export class RemoteIpamDriver implements IpamDriver {
   }
 }
 
-/** Returns the members that are texts. */
+/** Returns only the string-valued properties of `data`. */
 function textsOf(data: unknown): Readonly<Record<string, string>> {
   const members = typeof data === "object" && data !== null ? Object.entries(data) : [];
   return Object.fromEntries(members.filter((one): one is [string, string] => typeof one[1] === "string"));

@@ -25,15 +25,15 @@ import { type AcceptRuleObject, isForwardFamily, type NetnsRef } from "../object
 import { type Place, placeBeforeCatchAll, type RulesOf } from "./catch-all.ts";
 
 /**
- * The rule as iptables 1.8.9 writes it in nftables mode (`nft --debug=netlink list ruleset` shows it). It has a
- * counter, because every rule of iptables has one.
+ * The rule exactly as iptables-nft 1.8.9 writes it (see `nft --debug=netlink list ruleset`), including the
+ * counter that iptables adds to every rule.
  */
 const definition = rule("ip", [match(masked(meta("mark"), acceptMark), "==", acceptMark), counter(), accept]);
 
-/** The mark in the host's byte order, as rules and iptables' own mark match store it. */
+/** The mark in host byte order, as stored by both native rules and the iptables mark match. */
 const markBytes = encode(u32, acceptMark);
 
-/** Attributes of a match of iptables, NFTA_MATCH_* of include/uapi/linux/netfilter/nf_tables_compat.h. */
+/** iptables match attributes (NFTA_MATCH_* in include/uapi/linux/netfilter/nf_tables_compat.h). */
 const compatMatch = attributes({
   name: attribute(1, text),
   revision: attribute(2, u32be),
@@ -41,14 +41,14 @@ const compatMatch = attributes({
 });
 
 /**
- * Returns the chain in which weft's rule has to stand to overrule the catch-all of a base chain. Returns undefined if the base
- * chain has no catch-all. Throws KernelError.
+ * Returns the chain where weft's accept rule must go to override a base chain's catch-all drop, or undefined
+ * if there is no catch-all. Throws KernelError.
  */
 export function chainForAcceptRule(socket: NetlinkSocket, base: Chain): string | undefined {
   return placeBeforeCatchAll(base, foreignRulesOf(socket, base))?.chain;
 }
 
-/** Returns weft's accept rules in the tables of other programs that filter forwarded packets. Throws KernelError. */
+/** Returns weft's accept rules in third-party tables that filter forwarded traffic. Throws KernelError. */
 export function foreignAcceptRules(socket: NetlinkSocket, netns: NetnsRef): readonly AcceptRuleObject[] {
   const chains = listAllChains(socket);
   const tables = new Map(chains.filter(isForward).map((base) => [`${base.family} ${base.table}`, base]));
@@ -63,9 +63,9 @@ export function foreignAcceptRules(socket: NetlinkSocket, netns: NetnsRef): read
 }
 
 /**
- * Returns the changes that add the rule at its place, move it there, or delete it. Returns none if nothing has to change.
- * A chain that has no catch-all any more gets no rule. If the chain does not exist, the commit of an added rule fails with
- * ENOENT. Throws KernelError.
+ * Returns the changes, if any, needed to add, reposition or delete the accept rule. A chain that no longer
+ * has a catch-all gets no rule. If the chain doesn't exist, committing the added rule fails with ENOENT.
+ * Throws KernelError.
  */
 export function acceptRuleChanges(
   socket: NetlinkSocket,
@@ -92,7 +92,7 @@ function isSameTable(a: TableName, b: TableName): boolean {
   return a.family === b.family && a.table === b.table;
 }
 
-/** Returns where the rule has to stand in its chain now. `chains` are all chains of the namespace. */
+/** Returns the rule's correct position in its chain. `chains` lists every chain in the namespace. */
 function placeOf(
   socket: NetlinkSocket,
   object: AcceptRuleObject,
@@ -105,7 +105,7 @@ function placeOf(
     .find((place) => place?.chain === object.chain);
 }
 
-/** Whether the chain has weft's rule at the place, and nowhere else. */
+/** Whether the chain contains weft's rule exactly once, at the given position. */
 function isAt(socket: NetlinkSocket, object: AcceptRuleObject, place: Place | undefined): boolean {
   if (place === undefined) return false;
   const rules = rulesIn(socket, object, object.chain);
@@ -113,7 +113,7 @@ function isAt(socket: NetlinkSocket, object: AcceptRuleObject, place: Place | un
   return followers.length === 1 && followers[0] === place.before;
 }
 
-/** Reads each chain once, and only if it is asked for: chains for other hooks may have thousands of rules. */
+/** Reads chains lazily and caches them, since chains on other hooks may have thousands of rules. */
 function foreignRulesOf(socket: NetlinkSocket, table: TableName): RulesOf {
   const read = new Map<string, readonly Rule[]>();
   return (chain) => {
@@ -123,13 +123,13 @@ function foreignRulesOf(socket: NetlinkSocket, table: TableName): RulesOf {
   };
 }
 
-/** Returns weft's rules in a table or in one of its chains, wherever they stand. */
+/** Returns weft's accept rules in a table or a single chain, regardless of position. */
 function ownRules(socket: NetlinkSocket, table: TableName, chain?: string): readonly Rule[] {
-  // A firewall may have thousands of rules. This decodes only those that contain the mark.
+  // A firewall may have thousands of rules, so only decode those that contain the mark.
   return rulesIn(socket, table, chain, (attributes) => attributes.includes(markBytes)).filter(isAcceptRule);
 }
 
-/** Like {@link listRules}, but a table or chain that does not exist has no rules. */
+/** Like {@link listRules}, but returns an empty list if the table or chain doesn't exist. */
 function rulesIn(...query: Parameters<typeof listRules>): readonly Rule[] {
   try {
     return listRules(...query);
@@ -149,10 +149,7 @@ function isAcceptRule({ expressions }: Rule): boolean {
   );
 }
 
-/**
- * Whether the expression is iptables' own mark match (struct xt_mark_mtinfo1), which versions before 1.8.9 write
- * instead.
- */
+/** Whether the expression is the xt mark match (struct xt_mark_mtinfo1) used before iptables 1.8.9. */
 function isMarkMatch(step: Expression | undefined): boolean {
   if (step?.kind !== "unknown" || step.name !== "match" || step.bytes === undefined) return false;
   const { name, revision, info = Buffer.alloc(0) } = compatMatch.read(Buffer.from(step.bytes, "hex"));

@@ -2,39 +2,39 @@ import { attribute, attributes } from "../netlink/attributes.ts";
 import type { Chain, Expression, Rule, Verdict } from "../netlink/nftables/index.ts";
 import { text } from "../netlink/wire.ts";
 
-/** A place for a rule in a table. */
+/** An insertion point for a rule in a table. */
 export interface Place {
   readonly chain: string;
-  /** The handle of the rule that follows. Absent at the end of the chain. */
+  /** Handle of the rule to insert before. Absent for the end of the chain. */
   readonly before?: bigint;
 }
 
-/** Returns the rules of a chain in one table of another firewall, without weft's. */
+/** Returns the rules of a chain in a third-party firewall's table, excluding weft's rules. */
 export type RulesOf = (chain: string) => readonly Rule[];
 
-/** What a rule does with the packets that come to it. A rule that treats only some of them is an "other" rule. */
+/** What a rule does to every packet that reaches it. Conditional rules are classified as "other". */
 type Effect = "refuses" | "accepts" | "logs" | "other";
 
 interface Step {
   readonly effect: Effect;
-  /** Just before the rule. */
+  /** The position immediately before the rule. */
   readonly place: Place;
 }
 
-/** The rules that a packet passes if no specific rule takes it, and the place where it leaves the chain after them. */
+/** The rules traversed by a packet that matches no conditional rule, and where it exits the chain. */
 interface Way {
   readonly steps: readonly Step[];
   readonly end: Place;
 }
 
 /**
- * Returns the place just before the catch-all of a base chain. The catch-all is the policy or rule that refuses every packet
- * for which the firewall has no specific rule. It may be in a chain that the base chain calls. Returns undefined if such
- * packets are accepted.
+ * Returns the position just before a base chain's catch-all: the policy or rule that blocks all packets not
+ * matched by a specific rule. The catch-all may be in a chain that the base chain jumps to. Returns undefined
+ * if unmatched packets are accepted.
  */
 export function placeBeforeCatchAll(base: Chain, rulesOf: RulesOf): Place | undefined {
   const isFirewalld = base.table === "firewalld";
-  // firewalld's zones are called for some links and for all others, but they are no helpers.
+  // firewalld jumps to zone chains both per interface and by default, but they aren't helper chains.
   const helpers = isFirewalld ? new Set<string>() : helperChains(base.chain, rulesOf);
   const { steps, end } = wayThrough(base.chain, rulesOf, helpers);
   const last = steps.find(isFinal);
@@ -42,7 +42,7 @@ export function placeBeforeCatchAll(base: Chain, rulesOf: RulesOf): Place | unde
   const zone = isFirewalld ? defaultZone(rulesOf) : undefined;
   if (zone !== undefined) return { chain: zone };
   let first = last === undefined ? steps.length : steps.indexOf(last);
-  // These rules would log weft's packets as refused.
+  // Insert ahead of any log rules, which would otherwise log weft's packets as blocked.
   while (steps[first - 1]?.effect === "logs") first--;
   return steps[first]?.place ?? end;
 }
@@ -51,7 +51,10 @@ function isFinal({ effect }: Step): boolean {
   return effect === "refuses" || effect === "accepts";
 }
 
-/** Follows the jumps that all packets take. The steps of the `helpers` get the place of the jump. The kernel allows no loops. */
+/**
+ * Walks a chain, following unconditional jumps. Steps inside `helpers` are assigned the position of the jump.
+ * The recursion terminates because the kernel forbids loops.
+ */
 function wayThrough(chain: string, rulesOf: RulesOf, helpers: ReadonlySet<string>): Way {
   const steps: Step[] = [];
   for (const rule of rulesOf(chain)) {
@@ -72,8 +75,9 @@ function wayThrough(chain: string, rulesOf: RulesOf, helpers: ReadonlySet<string
 }
 
 /**
- * Whether even a last drop in the chain is no catch-all. It is none if the chain lets some packets return before it. Docker
- * keeps DOCKER-USER for the admin's rules about containers, and these hold for weft's containers too.
+ * Whether a final drop in this chain should not be treated as a catch-all. That applies to chains with a
+ * conditional return, and to DOCKER-USER, whose admin-defined container rules should apply to weft's
+ * containers too.
  */
 function isSpecific(chain: string, rulesOf: RulesOf): boolean {
   const returnsSome = (rule: Rule) => verdictOf(rule)?.verdict === "return" && !isForAll(rule);
@@ -81,8 +85,9 @@ function isSpecific(chain: string, rulesOf: RulesOf): boolean {
 }
 
 /**
- * Returns the chains that specific rules call in place of a verdict, such as one that logs and drops. An accept rule in such a
- * chain would overrule these rules. A chain that can accept packets is a rule set, and no helper.
+ * Returns helper chains: those that conditional rules jump to in place of a verdict, such as a log-and-drop
+ * chain. Adding an accept rule to one would override its callers. Chains that can accept packets are not
+ * helpers.
  */
 function helperChains(base: string, rulesOf: RulesOf): ReadonlySet<string> {
   const specific = rulesFrom(base, rulesOf).filter((rule) => !isForAll(rule));
@@ -92,10 +97,10 @@ function helperChains(base: string, rulesOf: RulesOf): ReadonlySet<string> {
   return new Set(helpers.flatMap((chain) => [...chainsFrom(chain, rulesOf)]));
 }
 
-/** Returns a chain and all chains that it calls, also through others. */
+/** Returns a chain and every chain reachable from it. */
 function chainsFrom(first: string, rulesOf: RulesOf): ReadonlySet<string> {
   const chains = new Set([first]);
-  // A Set also returns elements that are added during the loop.
+  // Set iteration also visits elements added during the loop.
   for (const chain of chains) for (const rule of rulesOf(chain)) chains.add(calledChain(rule) ?? chain);
   return chains;
 }
@@ -105,8 +110,8 @@ function rulesFrom(first: string, rulesOf: RulesOf): readonly Rule[] {
 }
 
 /**
- * Returns the chain of the default zone of firewalld 2, to which weft's bridges belong. This version repeats its catch-all for
- * each pair of zones, with the pair's links as conditions. All these rules follow a jump to the zone's chain.
+ * Returns the chain for firewalld 2's default zone, which weft's bridges belong to. firewalld 2 repeats its
+ * catch-all for each pair of zones, matching on their interfaces, but always jumps to the zone's chain first.
  */
 function defaultZone(rulesOf: RulesOf): string | undefined {
   const called = rulesOf("filter_FORWARD_POLICIES").filter(isForAll).map(calledChain);
@@ -123,7 +128,7 @@ function verdictOf({ expressions }: Rule): Verdict | undefined {
   return last?.kind === "verdict" ? last.verdict : undefined;
 }
 
-/** The expressions that log a packet, that refuse it, and that do nothing to it. Names as {@link nameOf} returns them. */
+/** Expressions that log, reject, or have no effect on a packet, as named by {@link nameOf}. */
 const logging = ["log", "target LOG", "target NFLOG"];
 const rejecting = ["reject", "target REJECT"];
 const idle = ["counter", "match comment"];
@@ -132,7 +137,6 @@ function consistsOf({ expressions }: Rule, names: readonly string[]): boolean {
   return expressions.every((expression) => names.includes(nameOf(expression)));
 }
 
-/** Whether the rule has no condition. */
 function isForAll(rule: Rule): boolean {
   return consistsOf(rule, [...idle, ...logging, ...rejecting, "verdict"]);
 }
@@ -146,10 +150,10 @@ function effectOf(rule: Rule): Effect {
   return verdict === "accept" ? "accepts" : "other";
 }
 
-/** NFTA_MATCH_NAME and NFTA_TARGET_NAME of include/uapi/linux/netfilter/nf_tables_compat.h. */
+/** NFTA_MATCH_NAME and NFTA_TARGET_NAME in include/uapi/linux/netfilter/nf_tables_compat.h. */
 const extension = attributes({ name: attribute(1, text) });
 
-/** Returns the kind of an expression. An extension of iptables is named like `match comment` or `target REJECT`. */
+/** Returns an expression's kind, or a name like `target REJECT` for an iptables extension. */
 function nameOf(expression: Expression): string {
   if (expression.kind !== "unknown") return expression.kind;
   const { name, bytes = "" } = expression;

@@ -24,8 +24,8 @@ import * as sys from "../syscalls.ts";
 import type { Session } from "./session.ts";
 
 /**
- * Runs the effects and returns the error of each, undefined for success. A failure does not stop the others. Flows of
- * the same namespace and family are deleted together.
+ * Runs the effects, continuing past failures, and returns each one's error (undefined on success). Flow
+ * deletions are batched by namespace and address family.
  */
 export async function runEffects(
   session: Session,
@@ -69,7 +69,10 @@ function runAlone(session: Session, effect: Exclude<Effect, DeleteFlowsEffect>):
   }
 }
 
-/** Linux 6.1 keeps the timeout of an element that is added again, and refuses to delete a missing one. So each is added, deleted and added. */
+/**
+ * Renews each element with add, delete, add. On Linux 6.1, re-adding an element doesn't reset its timeout,
+ * and deleting a missing one fails.
+ */
 function renewElements(session: Session, { deleted, renewed }: RenewElementsEffect): void {
   const add = (one: NftElementObject) => addElements(one, one.type, [one.element]);
   const remove = (one: NftElementObject) => [...add(one), ...deleteElements(one, one.type, [one.element])];
@@ -77,24 +80,24 @@ function renewElements(session: Session, { deleted, renewed }: RenewElementsEffe
   if (changes.length > 0) commit(session.netfilter(hostNetns), changes);
 }
 
-/** Announces each address from its link. Throws KernelError. */
+/** Announces each address on the given link. Throws KernelError. */
 function announce(session: Session, { netns, link, mac, addresses }: AnnounceEffect): void {
   if (addresses.length === 0) return;
   const sender = mac ?? session.link(netns, link)?.mac;
   const index = session.index(netns, link);
-  if (sender === undefined) return; // a link without a MAC address has no neighbours
-  // Protocol 0: the socket receives nothing.
+  if (sender === undefined) return; // a link with no MAC address has no neighbors
+  // Protocol 0 makes the socket send-only.
   const fd = session.within(netns, () => sys.socket(AF_PACKET, sys.SOCK_RAW, 0));
   try {
     sys.bind(fd, linkLayerAddress(index), `link ${link}`);
     for (const address of addresses)
       sys.send(fd, announcementFrame(sender, address), "send", `announcement of ${address}`);
   } finally {
-    void sys.closeSlowly(fd); // nobody has to wait for this
+    void sys.closeSlowly(fd); // no need to wait
   }
 }
 
-/** The fields by which an effect selects flows. */
+/** The flow fields that an effect can match on. */
 type Field = "protocol" | "originalSource" | "originalAddress" | "originalPort" | "replySource";
 const fields: readonly Field[] = [
   "protocol",
@@ -105,9 +108,9 @@ const fields: readonly Field[] = [
 ];
 
 /**
- * Deletes the conntrack entries that match any of the effects. The effects must have the same namespace and family. The
- * table is dumped only once, filtered by the values that all effects share, and each flow is looked up once, however
- * many effects there are. Rejects with KernelError.
+ * Deletes the conntrack entries that match any of the effects, which must share a namespace and family.
+ * Regardless of the number of effects, this makes a single pass over a single dump, filtered by the values
+ * they all have in common. Rejects with KernelError.
  */
 async function deleteMatchingFlows(session: Session, effects: readonly DeleteFlowsEffect[]): Promise<void> {
   const [first] = effects;
@@ -118,7 +121,7 @@ async function deleteMatchingFlows(session: Session, effects: readonly DeleteFlo
   deleteFlows(socket, found.filter(matcher(effects)));
 }
 
-/** Returns the narrowest filter that every flow of every effect passes. */
+/** Returns the narrowest filter that still matches the flows of every effect. */
 function commonFilter(first: DeleteFlowsEffect, effects: readonly DeleteFlowsEffect[]): FlowFilter {
   const common = <F extends Field>(field: F): DeleteFlowsEffect[F] =>
     effects.every((effect) => effect[field] === first[field]) ? first[field] : undefined;
@@ -135,8 +138,8 @@ function commonFilter(first: DeleteFlowsEffect, effects: readonly DeleteFlowsEff
 }
 
 /**
- * Returns addresses and ports, of which each matching flow has at least one. Returns undefined if an effect has
- * neither.
+ * Returns a prefilter: every matching flow contains at least one of these addresses or ports. Returns
+ * undefined if any effect specifies neither.
  */
 function hintsOf(effects: readonly DeleteFlowsEffect[]): FlowHints | undefined {
   const addresses = new Set<IpAddress>();
@@ -151,8 +154,8 @@ function hintsOf(effects: readonly DeleteFlowsEffect[]): FlowHints | undefined {
 }
 
 /**
- * Returns a function that tells whether a flow matches any effect. Effects with the same fields share a set of keys. So
- * a flow costs one lookup for each combination of fields, not one comparison for each effect.
+ * Builds a predicate that tests whether a flow matches any effect. Effects that match on the same fields
+ * share a key set, so the cost is one lookup per field combination rather than one comparison per effect.
  */
 function matcher(effects: readonly DeleteFlowsEffect[]): (flow: Flow) => boolean {
   const byFields = new Map<string, { readonly given: readonly Field[]; readonly keys: Set<string> }>();
@@ -187,28 +190,25 @@ const pauseFactor = 9;
 const maxPauseMs = 250;
 
 /**
- * Deletes conntrack entries in batches. To find them, the kernel searches its whole table, which keeps a processor busy
- * for about 10 ms. Requests that come during a batch, or in the pause after it, share the next batch. So this normally
- * takes at most a tenth of one processor's time, however many sandboxes come and go.
+ * Batches conntrack deletions, since each one scans the entire kernel table (about 10 ms of CPU). Requests
+ * that arrive during a batch or the pause after it are merged into the next batch. This normally keeps usage
+ * under 10% of one CPU, regardless of container churn.
  */
 export class FlowDeletionQueue {
   readonly #deleteFlows: (effects: readonly DeleteFlowsEffect[]) => Promise<readonly EffectOutcome[]>;
   #waiting: DeleteFlowsEffect[] = [];
-  /** The next batch, which all waiting requests share. */
+  /** The next batch, shared by all pending requests. */
   #next: Promise<ReadonlyMap<DeleteFlowsEffect, EffectOutcome>> | undefined;
   #last: Promise<unknown> = Promise.resolve();
-  /** The end of the pause, in ms of performance.now(). No batch begins before it. */
+  /** Earliest start time for the next batch, as a performance.now() value. */
   #pauseEnd = 0;
 
-  /**
-   * `deleteFlows` returns a result for each effect, in the same order. If it rejects, all requests of the batch fail
-   * with its error.
-   */
+  /** `deleteFlows` returns one result per effect, in order. If it rejects, the whole batch fails. */
   constructor(deleteFlows: (effects: readonly DeleteFlowsEffect[]) => Promise<readonly EffectOutcome[]>) {
     this.#deleteFlows = deleteFlows;
   }
 
-  /** Resolves with a result for each effect, after a batch that began after this call. */
+  /** Queues the effects for the next batch to start, and resolves with a result for each. */
   async add(effects: readonly DeleteFlowsEffect[]): Promise<readonly EffectOutcome[]> {
     if (effects.length === 0) return [];
     this.#waiting.push(...effects);
@@ -226,7 +226,7 @@ export class FlowDeletionQueue {
     this.#next = undefined;
     const start = performance.now();
     const batch = this.#deleteFlows(effects);
-    this.#last = batch.catch(() => {}); // the requests of the batch get the error
+    this.#last = batch.catch(() => {}); // callers receive the error
     const outcomes = await batch;
     const end = performance.now();
     this.#pauseEnd = end + Math.min((end - start) * pauseFactor, maxPauseMs);

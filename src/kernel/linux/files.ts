@@ -16,7 +16,7 @@ import { dirname } from "node:path";
 import { isKernelError, KernelError } from "../kernel-error.ts";
 import type { FileObject, SysctlObject } from "../objects.ts";
 
-/** Converts an error of a file system call to a KernelError. Returns every other error unchanged. */
+/** Converts a file system error to a KernelError. Other errors are returned unchanged. */
 export function asKernelError(error: unknown, call: string, object: string): unknown {
   if (error instanceof KernelError) return error;
   const errno = error instanceof Error && "errno" in error ? error.errno : undefined;
@@ -32,14 +32,14 @@ function attempt<T>(call: string, object: string, work: () => T): T {
 }
 
 /**
- * Sysctls that Linux copies to every link when they are written. This overwrites values that somebody set for single
- * links. For IPv6 it happens even if the value stays the same (net/ipv6/addrconf.c, addrconf_fixup_forwarding()).
+ * Sysctls that Linux propagates to every interface on write, overwriting per-interface settings. For IPv6
+ * this happens even if the value is unchanged (net/ipv6/addrconf.c, addrconf_fixup_forwarding()).
  */
 const spreads = /^net\/ipv[46]\/conf\/all\//;
 
 /**
- * Writes a value below /proc/sys. Does not fail if /proc/sys is read-only and the sysctl already has the value. The
- * calling thread must be in the right namespace. Throws KernelError.
+ * Writes a sysctl in the calling thread's namespace. Succeeds on a read-only /proc/sys if the value is
+ * already correct. Throws KernelError.
  */
 export function writeSysctl({ key, value }: SysctlObject): void {
   if (spreads.test(key) && readSysctl(key) === value) return;
@@ -54,10 +54,7 @@ export function writeSysctl({ key, value }: SysctlObject): void {
   }
 }
 
-/**
- * Reads a value below /proc/sys in the calling thread's namespace. Returns undefined if this kernel does not have it.
- * Throws KernelError.
- */
+/** Reads a sysctl in the calling thread's namespace, or undefined if it's missing. Throws KernelError. */
 export function readSysctl(key: string): string | undefined {
   return attempt("read", `sysctl ${key}`, () =>
     ifThere(() => readFileSync(`/proc/sys/${key}`, "utf8")),
@@ -65,14 +62,15 @@ export function readSysctl(key: string): string | undefined {
 }
 
 /**
- * Maximum size that is read of a sandbox's file, in bytes. A sandbox may write to its files and make them as long as it
- * likes. The beginning is enough to see that such a file differs from what weft wrote.
+ * Read limit for sandbox files, which a container can grow without bound. A prefix is enough to detect that
+ * the file differs from what weft wrote.
  */
 const longestFile = 65_536;
 
 /**
- * Writes a file in place, so that containers which have it bind-mounted see the new content. Throws KernelError, EAGAIN
- * when a sandbox holds a lease on the file (fcntl(2), F_SETLEASE): a blocking open would wait for 45 seconds.
+ * Writes a file in place, so that containers that bind-mount it see the new content. Throws KernelError. If a
+ * container holds a lease on the file (fcntl(2), F_SETLEASE), fails with EAGAIN rather than blocking for 45
+ * seconds.
  */
 export function writeFile({ path, content }: FileObject): void {
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NONBLOCK | constants.O_NOFOLLOW;
@@ -89,9 +87,7 @@ export function writeFile({ path, content }: FileObject): void {
   });
 }
 
-/**
- * Returns the first 64 KiB of a file, or undefined when it does not exist. Throws KernelError, like {@link writeFile}.
- */
+/** Returns a file's first 64 KiB, or undefined if it doesn't exist. Throws like {@link writeFile}. */
 export function readFile(path: string): string | undefined {
   return attempt("read", path, () => {
     const fd = ifThere(() =>
@@ -107,14 +103,14 @@ export function readFile(path: string): string | undefined {
   });
 }
 
-/** Removes a file, and its folder if that is empty then. Throws KernelError. */
+/** Removes a file, and its directory if that leaves it empty. Throws KernelError. */
 export function removeFile(path: string): void {
   attempt("unlink", path, () => {
     rmSync(path, { force: true });
     try {
       rmdirSync(dirname(path));
     } catch {
-      // The folder has other files, or is already gone.
+      // The directory is not empty or is already gone.
     }
   });
 }

@@ -3,9 +3,9 @@ import { NETLINK_NETFILTER, NetlinkSocket } from "../netlink/socket.ts";
 import { inNetnsAt } from "../netns.ts";
 
 /**
- * Creates an nftables table that exists only as long as this process, in the namespace at `netnsPath`. The kernel deletes the table
- * when the socket that created it closes (NFT_TABLE_F_OWNER, Linux 5.12). Returns a function that deletes the table earlier.
- * Throws KernelError.
+ * Creates an nftables table tied to this process's lifetime, in the namespace at `netnsPath`. The kernel
+ * deletes the table when its owning socket closes (NFT_TABLE_F_OWNER, Linux 5.12). Returns a function that
+ * deletes it early. Throws KernelError.
  */
 export function holdTable(netnsPath: string, definition: TableDefinition): () => Promise<void> {
   const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_NETFILTER));

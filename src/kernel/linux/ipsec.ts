@@ -16,7 +16,7 @@ import {
 } from "../netlink/xfrm/index.ts";
 import type { IpsecPolicyObject, IpsecStateObject, NetnsRef } from "../objects.ts";
 
-/** An operation on an object that is written by XFRM netlink. */
+/** An operation that is applied over XFRM netlink. */
 export type IpsecOperation = Operation & { readonly object: IpsecStateObject | IpsecPolicyObject };
 
 /** Returns weft's IPsec states and policies. Throws KernelError. */
@@ -58,7 +58,7 @@ function requestOf({ op, object }: IpsecOperation): NetlinkRequest {
   return (op === "create" ? addPolicy : replacePolicy)({ ...object, reqid: ipsecReqid });
 }
 
-/** Explains refusals for which the kernel has no words, or words that only its developers understand. */
+/** Explains errors for which the kernel's message is missing or cryptic. */
 function reasonOf(
   { errnoName }: KernelError,
   { kind, destination }: IpsecOperation["object"],

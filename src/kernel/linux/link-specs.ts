@@ -9,15 +9,15 @@ import {
 } from "../netlink/rtnetlink/index.ts";
 import { hostNetns, type IpvlanSpec, type LinkSpec, type NetnsRef, type PortObject } from "../objects.ts";
 
-/** A namespace with its links. */
+/** A snapshot of the links in a namespace. */
 export interface NetnsReading {
   readonly netns: NetnsRef;
   readonly links: readonly Link[];
-  /** Returns the id (netnsid) by which this namespace knows the host's namespace, or undefined if it has none. */
+  /** Returns the netnsid that this namespace uses for the host namespace, if one is assigned. */
   readonly hostId: () => number | undefined;
 }
 
-/** IPVLAN_F_* for each flag. "bridge" is the default, without either. */
+/** Maps flag names to IPVLAN_F_* bits. "bridge" is the default and sets neither bit. */
 export const ipvlanFlags: Readonly<Record<IpvlanSpec["flag"], number>> = {
   bridge: 0,
   private: IPVLAN_F_PRIVATE,
@@ -25,20 +25,20 @@ export const ipvlanFlags: Readonly<Record<IpvlanSpec["flag"], number>> = {
 };
 
 /**
- * Settings of every VXLAN link. With another `df`, a packet that is too large for a router on the way may be fragmented
- * or vanish, instead of being reported to its sender.
+ * Settings shared by all VXLAN links. DF must be inherited so that the sender is notified when a packet
+ * exceeds the path MTU. Otherwise the packet may be fragmented or silently dropped.
  */
 export const vxlanSettings = {
   learning: false,
   df: VXLAN_DF_INHERIT,
-  // Some kernels use the port `high` and others do not, so the guard has to take it.
+  // Some kernels treat `high` as inclusive, so the source port guard must cover it too.
   sourcePorts: { low: tunnelSourcePorts.from, high: tunnelSourcePorts.to },
 } as const;
 
-/** Returns the settings of a port that is a tunnel, see {@link PortObject}. */
+/** Returns the bridge port settings for a tunnel; see {@link PortObject}. */
 export function tunnelSettings(floods: boolean): BridgePort {
   return {
-    neighbourSuppress: !floods, // it would also suppress the gratuitous ARP by which an address moves
+    neighbourSuppress: !floods, // would also suppress gratuitous ARP when an address moves
     learning: false,
     unicastFlood: floods,
     multicastFlood: floods,
@@ -46,12 +46,12 @@ export function tunnelSettings(floods: boolean): BridgePort {
   };
 }
 
-/** Whether weft created the link as a tunnel to other hosts. */
+/** Whether the link is one of weft's VXLAN tunnels. */
 export function isTunnel(link: Link): boolean {
   return link.kind?.kind === "vxlan" && isOwnLink(link);
 }
 
-/** Returns the port of a link that was read. */
+/** Converts a dumped link's bridge port settings to a PortObject. */
 export function portObject(netns: NetnsRef, link: Link, master: string): PortObject {
   const { name, port = {} } = link;
   const { hairpin = false, isolated = false } = port;
@@ -62,7 +62,7 @@ export function portObject(netns: NetnsRef, link: Link, master: string): PortObj
   return { kind: "port", netns, link: name, master, hairpin, isolated, tunnel, floods };
 }
 
-/** Returns the spec of a link that was read. Its parent or other end is searched in `readings`. */
+/** Derives the spec of a dumped link, looking up its parent or veth peer in `readings`. */
 export function specOf(reading: NetnsReading, link: Link, readings: readonly NetnsReading[]): LinkSpec {
   if (link.kind?.kind === "bridge") return { type: "bridge" };
   if (!isOwnLink(link)) return { type: "adopted" };
@@ -86,7 +86,7 @@ export function specOf(reading: NetnsReading, link: Link, readings: readonly Net
 
 function peerOf(netns: NetnsRef, link: Link, readings: readonly NetnsReading[]): LinkSpec | undefined {
   for (const other of readings) {
-    if ((other.netns === netns) !== (link.lowerNetnsId === undefined)) continue; // only a peer in another namespace has this id
+    if ((other.netns === netns) !== (link.lowerNetnsId === undefined)) continue; // set only for a peer in another namespace
     const end = other.links.find(
       ({ index, lower, kind }) => index === link.lower && lower === link.index && kind?.kind === "veth",
     );
@@ -120,12 +120,12 @@ function onParent(
   }
 }
 
-/** Whether the kernel's value has a name. Values that only newer kernels know are numbers. */
+/** Whether an enum value was decoded to a name. Unknown values from newer kernels remain numeric. */
 function isName<T extends string>(value: T | number | undefined): value is T {
   return typeof value === "string";
 }
 
-/** Returns the flag of an ipvlan link, given its IPVLAN_F_*. */
+/** Converts IPVLAN_F_* bits to a flag name. */
 export function ipvlanFlagOf(flags: number): IpvlanSpec["flag"] {
   if ((flags & IPVLAN_F_PRIVATE) !== 0) return "private";
   return (flags & IPVLAN_F_VEPA) !== 0 ? "vepa" : "bridge";

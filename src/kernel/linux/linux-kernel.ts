@@ -25,7 +25,7 @@ import { netnsOfRequest, type RouteFamilyOperation, routeRequests } from "./rout
 import { closeSockets, closeSocketsSlowly, type NetnsSockets, Session } from "./session.ts";
 import { applyWireguard, type WireguardOperation } from "./wireguard.ts";
 
-/** The way in which an object is written. */
+/** The mechanism used to apply an operation. */
 type Channel = "rtnetlink" | "deleted links" | "nftables" | "xfrm" | "wireguard" | "one by one";
 
 function channelOf({ op, object }: Operation): Channel {
@@ -60,34 +60,34 @@ function channelOf({ op, object }: Operation): Channel {
   }
 }
 
-/** Maximum number of idle socket pairs that are kept for the host. More work than this rarely runs at the same time. */
+/** Maximum number of idle host socket sets to pool. There are rarely more concurrent sessions. */
 const mostIdle = 3;
 
 /**
- * Initial size of the descriptor table. Each published port needs at least one descriptor, and each doubling of the
- * table makes the process wait.
+ * Initial size of the file descriptor table. Each published port needs at least one descriptor, and the
+ * process stalls every time the table doubles.
  */
 const roomForDescriptors = 8192;
 
-/** Errors of a deletion whose object is already gone. */
+/** Errors that mean the object being deleted no longer exists. */
 const alreadyGone = ["ENODEV", "ENOENT", "ESRCH", "EADDRNOTAVAIL", "ENOTDIR"];
 
 /**
- * Manages the host by netlink and /proc/sys. It works in the namespace given to the constructor, whatever namespace the
- * process is in. Requests during which the kernel sleeps run on other threads.
+ * Manages the host through netlink and /proc/sys. Operates on the namespace passed to the constructor,
+ * regardless of the process's own namespace. Requests that block in the kernel run on other threads.
  */
 export class LinuxKernel implements Kernel {
   readonly #hostFd: number;
-  /** Sockets in the host's namespace that are not in use. */
+  /** Pool of idle sockets in the host namespace. */
   readonly #idle: NetnsSockets[] = [];
-  /** Number of deletions in progress. They hold the kernel's rtnl lock, for which every other request has to wait. */
+  /** Number of in-flight link deletions. They hold the rtnl lock, which blocks all other requests. */
   #deletions = 0;
   #closed = false;
   readonly #hostFlows = new FlowDeletionQueue((effects) => this.#runEffects(effects));
-  /** A search in hundreds of sandboxes takes seconds. Changes wait for the host's queue, so sandboxes have their own. */
+  /** Separate from the host queue, which changes wait on: scanning hundreds of sandboxes takes seconds. */
   readonly #sandboxFlows = new FlowDeletionQueue((effects) => this.#runEffects(effects));
 
-  /** Opens the host's namespace at `path`. Throws KernelError. */
+  /** Opens the namespace at `path` as the host namespace. Throws KernelError. */
   constructor(path: string) {
     this.#hostFd = openNetns(path);
     void sys.growDescriptorTableSlowly(roomForDescriptors);
@@ -148,7 +148,7 @@ export class LinuxKernel implements Kernel {
     }
   }
 
-  /** Executes operations of one channel and one namespace. Throws when the kernel did not answer. */
+  /** Applies operations that share a mechanism and namespace. Throws if the kernel doesn't respond. */
   async #applyRun(session: Session, run: readonly Operation[]): Promise<readonly Outcome[]> {
     const [first] = run;
     if (first === undefined) return [];
@@ -181,10 +181,7 @@ export class LinuxKernel implements Kernel {
     return run.map((): Outcome => undefined);
   }
 
-  /**
-   * Sends all operations as one datagram. If an operation needs a link that does not exist, it fails, and the later
-   * ones are skipped.
-   */
+  /** Sends the operations in one datagram. One that needs a missing link fails, and the rest are skipped. */
   async #rtnetlink(session: Session, run: readonly RouteFamilyOperation[]): Promise<readonly Outcome[]> {
     const [first] = run;
     if (first === undefined) return [];
@@ -218,10 +215,7 @@ export class LinuxKernel implements Kernel {
     return [...outcomes, ...run.slice(outcomes.length).map((): Outcome => "skipped")];
   }
 
-  /**
-   * Returns the result of an operation, given the answers to its requests. Deletes a new link again if only a part of
-   * its requests succeeded.
-   */
+  /** Derives an operation's result from its netlink replies. Rolls back a partially configured new link. */
   async #outcomeOf(
     session: Session,
     answers: readonly RequestOutcome[],
@@ -230,19 +224,19 @@ export class LinuxKernel implements Kernel {
     const refused = answers.find((answer) => answer !== undefined && !isOnlyIpv6Refused(operation, answer));
     if (refused === undefined || operation === undefined || isGone(operation, refused)) return undefined;
     const { op, object } = operation;
-    // The address exists as wanted, whoever added it.
+    // The desired address already exists; it doesn't matter who added it.
     if (op === "create" && object.kind === "address" && refused.errnoName === "EEXIST") return undefined;
     if (op === "create" && object.kind === "link" && answers[0] === undefined)
       await this.#deleteLinks(session, [object]);
     return refused;
   }
 
-  /** Sends requests. During a deletion, another thread waits for the rtnl lock instead of this one. */
+  /** Sends requests, from another thread if a deletion is holding the rtnl lock. */
   async #send(socket: NetlinkSocket, requests: readonly NetlinkRequest[]): Promise<RequestOutcome[]> {
     return this.#deletions > 0 ? await socket.requestSlow(requests) : socket.request(requests);
   }
 
-  /** Deletes links of one namespace as a group, because the kernel deletes a group in the time of one link. */
+  /** Deletes links in one namespace as a group, which takes no longer than deleting a single link. */
   async #deleteLinks(session: Session, links: readonly LinkObject[]): Promise<void> {
     const [first] = links;
     if (first === undefined) return;
@@ -251,13 +245,13 @@ export class LinuxKernel implements Kernel {
       const { netns } = first;
       const there = links.flatMap(({ name, handedOver = false }) => {
         const link = session.link(netns, name);
-        // A link with this name and without weft's mark was created by somebody else.
+        // A link with the same name but without weft's mark isn't ours.
         return link !== undefined && (isOwnLink(link) || handedOver) ? [link.index] : [];
       });
       const socket = session.route(netns);
       const [only] = there;
       if (only === undefined) return;
-      // Programs that watch the links, such as HostWatch, see by this group that weft itself deletes them.
+      // This group lets link watchers such as HostWatch recognize deletions made by weft.
       const requests = [
         ...there.map((index) => changeLink(index, { group: deletionLinkGroup })),
         there.length === 1 ? deleteLink(only) : deleteLinkGroup(deletionLinkGroup),
@@ -273,7 +267,7 @@ export class LinuxKernel implements Kernel {
   }
 }
 
-/** Returns the longest beginning of `operations` that fits into one message, transaction or file operation. */
+/** Returns the longest prefix of `operations` that fits in one message, transaction or file operation. */
 function nextRun(operations: readonly Operation[]): readonly Operation[] {
   const [first] = operations;
   if (first === undefined) return [];
@@ -290,10 +284,7 @@ function placeOf(operation: Operation): NetnsRef {
   return object.kind === "link" ? netnsOfRequest({ ...operation, object }) : object.netns;
 }
 
-/**
- * Whether the kernel may have executed the request although it failed: the answer was lost (ENOBUFS) or never came
- * (ETIMEDOUT).
- */
+/** Whether the result is unknown because the reply was lost (ENOBUFS) or never came (ETIMEDOUT). */
 function isUnanswered(error: KernelError): boolean {
   return isKernelError(error, "ENOBUFS", "ETIMEDOUT");
 }
@@ -301,14 +292,15 @@ function isUnanswered(error: KernelError): boolean {
 /** Whether a deletion failed because the object is already gone. */
 function isGone({ op, object }: Operation, refusal: KernelError): boolean {
   if (op !== "delete") return false;
-  // A link that is in no bridge has no entry in a bridge's table.
+  // EOPNOTSUPP means the link is no longer a bridge port, so its bridge FDB entries are gone.
   const isNoPort = object.kind === "fdb" && isKernelError(refusal, "EOPNOTSUPP");
   return isNoPort || isKernelError(refusal, ...alreadyGone);
 }
 
 /**
- * Whether the kernel only refused the IPv6 setting of a new veth link. This happens when the kernel has no IPv6, or
- * when the link's MTU is too small for it. The setting only prevents an IPv6 address, which such a link never gets.
+ * Whether the only failure was the IPv6 setting on a new veth, which happens if the kernel has no IPv6 or the
+ * MTU is too small for it. This is harmless: the setting only suppresses an IPv6 address that the link can't
+ * get anyway.
  */
 function isOnlyIpv6Refused(operation: RouteFamilyOperation | undefined, refusal: KernelError): boolean {
   const { object } = operation ?? {};
@@ -316,8 +308,8 @@ function isOnlyIpv6Refused(operation: RouteFamilyOperation | undefined, refusal:
 }
 
 /**
- * Returns the results for a run that failed as a whole. Deletions of objects that are already gone succeed. The first
- * other operation has the error, and the operations after it are skipped.
+ * Returns per-operation results for a batch that failed as a whole. Leading deletions of missing objects
+ * succeed, the next operation gets the error, and the rest are skipped.
  */
 function refusedOutcomes(run: readonly Operation[], refusal: KernelError): readonly Outcome[] {
   const culprit = run.findIndex((operation) => !isGone(operation, refusal));
@@ -338,13 +330,13 @@ function applyOne(session: Session, { op, object }: Operation): void {
       else writeFile(object);
       return;
     case "sysctl":
-      // A sysctl cannot be deleted. It disappears with its link or namespace.
+      // Sysctls can't be deleted; they disappear with their link or namespace.
       if (op !== "delete") session.within(object.netns, () => writeSysctl(object));
   }
 }
 
 function makeNetns(session: Session, { netns, from, identity, userNamespace = false }: NetnsObject): void {
-  // After a crash between the creation of the file and the mount, the path may be a plain file.
+  // A crash between creating the file and mounting on it can leave a plain file at this path.
   if (!isNetns(netns)) removeNetns(netns);
   if (from === undefined) {
     createNetns(netns, { userNamespace });

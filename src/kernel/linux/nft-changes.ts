@@ -19,16 +19,16 @@ export type NftOperation = Operation & {
   readonly object: NftTableObject | NftElementObject | AcceptRuleObject;
 };
 
-/** Messages of a transaction, with the operation that they execute. If they execute several, it is the first. */
+/** A group of messages in a transaction, and the (first) operation they implement. */
 interface Part {
   readonly operation: NftOperation;
   readonly changes: readonly Change[];
 }
 
 /**
- * Executes operations on the nftables rules of one namespace as one transaction, and returns their results. If the
- * kernel refuses operations, these have their errors, and all others are skipped. Deleting an object that does not
- * exist is no error. Throws KernelError when the kernel did not answer.
+ * Applies nftables operations in one namespace as a single transaction and returns their results. If any are
+ * rejected, those get their errors and the rest are skipped. Deleting a missing object is not an error.
+ * Throws KernelError if the kernel doesn't respond.
  */
 export function commitOperations(socket: NetlinkSocket, operations: readonly NftOperation[]): Outcome[] {
   const gone = new Set<NftOperation>();
@@ -42,8 +42,8 @@ export function commitOperations(socket: NetlinkSocket, operations: readonly Nft
         if (gone.has(operation) || isGone(operation, refusals.get(operation))) return undefined;
         return refusals.get(operation) ?? "skipped";
       });
-    // Another program deleted these objects first. NFT_MSG_DESTROY* would ignore that, but needs Linux 6.3, and weft
-    // supports older kernels.
+    // Another process already deleted these objects, so retry without them. NFT_MSG_DESTROY* would avoid
+    // this, but it requires Linux 6.3 and weft supports older kernels.
     for (const operation of refusals.keys()) gone.add(operation);
   }
 }
@@ -52,15 +52,14 @@ function isGone({ op }: NftOperation, refusal: KernelError | undefined): boolean
   return op === "delete" && isKernelError(refusal, "ENOENT");
 }
 
-/** Commits the operations together. Returns the refused ones with their errors; then nothing was changed. */
+/** Commits the operations atomically. Returns the errors of any rejected ones (empty on success). */
 function attempt(
   socket: NetlinkSocket,
   operations: readonly NftOperation[],
 ): ReadonlyMap<NftOperation, KernelError> {
   const refused = new Map<NftOperation, KernelError>();
   if (commitParts(socket, sharedParts(socket, operations)) === undefined) return refused;
-  // Elements that share a message also share its error. With one message for each element, the kernel names every wrong
-  // one.
+  // Errors are reported per message, so retry with one element per message to find the invalid ones.
   const parts = operations.flatMap((operation) => partsOf(socket, [operation]));
   const refusals = commitParts(socket, parts);
   const [head] = operations;
@@ -68,7 +67,7 @@ function attempt(
   if (refusals.changes.size === 0) return refused.set(head, refusals.first);
   const operationOf = parts.flatMap(({ operation, changes }) => changes.map(() => operation));
   for (const [at, refusal] of refusals.changes) {
-    const operation = operationOf[at] ?? head; // it has an entry for each change
+    const operation = operationOf[at] ?? head; // never actually undefined
     if (!refused.has(operation)) refused.set(operation, refusal);
   }
   return refused;
@@ -82,9 +81,9 @@ function commitParts(socket: NetlinkSocket, parts: readonly Part[]): CommitRefus
 }
 
 /**
- * Returns the messages of the operations. Elements of the same set share a message, even if elements of other sets
- * stand between them. Only neighbouring additions, or neighbouring deletions, are combined: their order does not
- * matter.
+ * Builds the messages for a transaction, merging elements of the same set into one message even if they are
+ * interleaved with other sets. Merging only happens within a run of additions or a run of deletions, where
+ * order doesn't matter.
  */
 function sharedParts(socket: NetlinkSocket, operations: readonly NftOperation[]): readonly Part[] {
   const parts: Part[] = [];
@@ -97,8 +96,8 @@ function sharedParts(socket: NetlinkSocket, operations: readonly NftOperation[])
 }
 
 /**
- * Returns the end of the stretch that begins at `from`: operations that all add elements, or all delete elements. Any
- * other operation is a stretch of its own.
+ * Returns the end of the run of element additions, or element deletions, that starts at `from`. Any other
+ * operation is a run of length one.
  */
 function endOfStretch(operations: readonly NftOperation[], from: number): number {
   const first = operations[from];
@@ -112,7 +111,7 @@ function endOfStretch(operations: readonly NftOperation[], from: number): number
   return end;
 }
 
-/** Groups operations by the set of their element. A linear search is enough, because there are few sets. */
+/** Groups element operations by set. There are few sets, so a linear search is fine. */
 function bySet(operations: readonly NftOperation[]): readonly NftOperation[][] {
   const groups: NftOperation[][] = [];
   for (const operation of operations) {
@@ -134,13 +133,13 @@ function isSameSet(a: NftOperation | undefined, b: NftOperation): boolean {
   return one.set === other.set && one.table === other.table && one.family === other.family;
 }
 
-/** Returns the part for operations that share their messages. Returns none if there are no operations. */
+/** Returns one part for a group of merged operations, or nothing if the group is empty. */
 function partsOf(socket: NetlinkSocket, run: readonly NftOperation[]): readonly Part[] {
   const [operation] = run;
   return operation === undefined ? [] : [{ operation, changes: changesOf(socket, operation, run) }];
 }
 
-/** Returns the messages of one operation, or of several on elements of the same set. */
+/** Returns the messages for one operation, or for several element operations on the same set. */
 function changesOf(
   socket: NetlinkSocket,
   { op, object }: NftOperation,
@@ -156,7 +155,7 @@ function changesOf(
         run.flatMap((one) =>
           one.object.kind === "nft-element" && one.op !== other ? [one.object.element] : [],
         );
-      // The kernel cannot change an element. A change is a deletion and an addition in one transaction.
+      // Elements can't be modified, so an update is a delete and an add in the same transaction.
       const [deleted, added] = [elementsWithout("create"), elementsWithout("delete")];
       return [
         ...(deleted.length === 0 ? [] : deleteElements(object, object.type, deleted)),

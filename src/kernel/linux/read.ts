@@ -35,7 +35,7 @@ import { isTunnel, type NetnsReading, portObject, specOf } from "./link-specs.ts
 import type { Session } from "./session.ts";
 import { wireguardObjects } from "./wireguard.ts";
 
-/** Reads the objects that the query selects. Throws KernelError. */
+/** Reads the objects that match the query. Throws KernelError. */
 export async function readHost(session: Session, query: KernelQuery): Promise<Found[]> {
   if (query.only === "rules") return tablesOf(session, hostNetns);
   const found: Found[] = [];
@@ -43,17 +43,17 @@ export async function readHost(session: Session, query: KernelQuery): Promise<Fo
   const identities = new Set<string>();
   for (const netns of namespacesToRead(query)) {
     const identity = identityOfNetns(session, netns);
-    // A crash can leave the file of a namespace without the namespace. If no owner wants the namespace, the file has to
-    // be removed.
+    // A crash can leave a namespace file with nothing mounted on it. Report it if the namespace is no longer
+    // wanted, so that the file gets removed.
     const isLeft = () => !query.namespaces.includes(netns) || query.givenUp?.has(netns) === true;
     if (netns !== hostNetns && (identity !== undefined || isLeft()))
       found.push({ object: { kind: "netns", netns }, marked: isBelow(query.netnsFolder, netns) });
-    // A namespace with two paths is read only once. Under its second path, its objects would belong to nobody.
+    // Read a namespace mounted at two paths only once. Under the second path its objects would look orphaned.
     if (identity === undefined || identities.has(identity)) continue;
     identities.add(identity);
     readings.push(readLinks(session, netns));
   }
-  // One sandbox can have thousands of elements for services.
+  // Yield between namespaces, since each can have thousands of service elements.
   for await (const slice of inSlices(readings, 1))
     for (const reading of slice) append(found, objectsIn(session, reading, readings));
   return [...found, ...filesBelow(query.fileFolder), ...lookedUp(session, query, readings)];
@@ -99,9 +99,7 @@ function readLinks(session: Session, netns: NetnsRef): NetnsReading {
   return { netns, links: listLinks(socket), hostId };
 }
 
-/**
- * Appends one by one. push(...more) fails for very long lists, and root in a sandbox decides how many objects it has.
- */
+/** Avoids push(...more), which throws on huge lists, and a container can create any number of objects. */
 function append(found: Found[], more: readonly Found[]): void {
   for (const one of more) found.push(one);
 }
@@ -159,14 +157,14 @@ function routesOf(session: Session, { netns, links }: NetnsReading): Found[] {
       const link = route.link === undefined ? undefined : names.get(route.link);
       if (link === undefined) return [];
       const { destination, gateway, priority = 0 } = route;
-      // For IPv6, the kernel turns 0 into 1024.
+      // For IPv6, the kernel replaces metric 0 with 1024.
       const metric = destination.includes(":") && priority === 1024 ? 0 : priority;
       return [{ object: { kind: "route", netns, link, destination, gateway, metric }, marked: true }];
     },
   );
 }
 
-/** Returns the entries for remote hosts. Without a VXLAN link of weft's there are none, and the kernel is not asked. */
+/** Returns FDB and neighbor entries for remote hosts. Skips the dumps if weft has no VXLAN links. */
 function remoteEntriesOf(session: Session, { netns, links }: NetnsReading): Found[] {
   const tunnels = links.filter(isTunnel);
   if (tunnels.length === 0) return [];
@@ -174,7 +172,7 @@ function remoteEntriesOf(session: Session, { netns, links }: NetnsReading): Foun
   const found: Found[] = [];
   for (const { index, name: link } of tunnels)
     for (const { owner, mac, destination, vlan, flags = 0 } of listFdb(socket, { link: index })) {
-      // The bridge's table also has the link's own address. Some kernels add a copy of each entry for VLAN 1.
+      // Skip the bridge's entry for the link's own MAC address, and the VLAN 1 copies that some kernels add.
       const isWefts =
         owner === "self" ? destination !== undefined : vlan === undefined && (flags & NTF_STICKY) !== 0;
       if (isWefts) found.push({ object: { kind: "fdb", netns, link, mac, destination }, marked: true });
@@ -189,7 +187,7 @@ function remoteEntriesOf(session: Session, { netns, links }: NetnsReading): Foun
   return found;
 }
 
-/** Returns the bridges that pass their frames to the rules for IP, with the fixed entries of their sandboxes' ports. */
+/** Returns the bridges with br_netfilter enabled, and the static FDB entries of their sandbox ports. */
 function filteredBridgesOf(session: Session, { netns, links }: NetnsReading): Found[] {
   const bridges = links.filter(
     ({ kind }) => kind?.kind === "bridge" && kind.nfCallIptables && kind.nfCallIp6tables,
@@ -211,7 +209,7 @@ function filteredBridgesOf(session: Session, { netns, links }: NetnsReading): Fo
   });
 }
 
-/** A kernel without IPsec has no states and no policies. */
+/** Returns the host's IPsec states and policies, or nothing if the kernel doesn't support IPsec. */
 function ipsecObjectsOf(session: Session): readonly Found[] {
   try {
     return ipsecObjects(session.xfrm(hostNetns), hostNetns);
@@ -230,11 +228,11 @@ function tablesOf(session: Session, netns: NetnsRef): Found[] {
     const definition = { ...rest, family };
     const { table } = definition;
     found.push({ object: { kind: "nft-table", netns, definition }, marked: true });
-    // In sandboxes, only the tables for services have sets. Another table with sets differs already, and its elements, which may
-    // be many, do not matter.
+    // In a sandbox, only the service tables have sets. Any other table with sets has already drifted, so
+    // don't read its (possibly many) elements.
     if (netns !== hostNetns && table !== serviceTableName) continue;
     for (const [set, type] of Object.entries(definition.sets)) {
-      // Rules and users add temporary elements to dynamic sets. No plan contains them.
+      // Dynamic sets hold temporary elements added by rules or users, which are never part of a plan.
       if (type.dynamic) continue;
       for (const element of lasting(listElements(socket, { family, table, set }, type)))
         found.push({
@@ -243,7 +241,7 @@ function tablesOf(session: Session, netns: NetnsRef): Found[] {
         });
     }
   }
-  // Chains of other programs in a sandbox are the sandbox's own business.
+  // weft doesn't manage third-party chains inside a sandbox.
   if (netns === hostNetns && others > 0)
     for (const object of foreignAcceptRules(socket, netns)) found.push({ object, marked: true });
   return found;
@@ -255,7 +253,7 @@ function lasting(elements: readonly SetElement[]): readonly SetElement[] {
   );
 }
 
-/** Reads weft's files, which lie in subfolders of `folder`. Everything else in it is ignored. */
+/** Reads weft's files from the immediate subdirectories of `folder`, ignoring everything else. */
 function filesBelow(folder: string | undefined): Found[] {
   if (folder === undefined || !existsSync(folder)) return [];
   return entriesOf(folder)
@@ -274,7 +272,7 @@ function fileAt(path: string, marked: boolean): Found[] {
   return content === undefined ? [] : [{ object: { kind: "file", path, content }, marked }];
 }
 
-/** Reads the sysctls, and the other objects that the query names one by one. */
+/** Reads the sysctls and other objects that the query lists individually. */
 function lookedUp(session: Session, query: KernelQuery, readings: readonly NetnsReading[]): Found[] {
   const sysctls = query.lookUp.filter((object) => object.kind === "sysctl");
   const others = query.lookUp.flatMap((object): Found[] => {
@@ -286,7 +284,7 @@ function lookedUp(session: Session, query: KernelQuery, readings: readonly Netns
       case "up":
         return query.namespaces.includes(object.netns) ? [] : onLink(session, object);
       default:
-        return []; // it is in a dump, or a sysctl
+        return []; // a sysctl, or already dumped
     }
   });
   return [...readSysctls(session, sysctls, readings), ...others];
@@ -314,8 +312,8 @@ function portOf(session: Session, { netns }: PortObject, link: Link): Found[] {
 }
 
 /**
- * Returns the current values of sysctls. `readings` already contain the IPv6 settings of links. For all other sysctls,
- * the thread enters each namespace once and reads the files. Missing sysctls are left out. Throws KernelError.
+ * Returns current sysctl values, omitting any that don't exist. Per-link IPv6 settings come from `readings`.
+ * The rest are read from /proc/sys, entering each namespace once. Throws KernelError.
  */
 export function readSysctls(
   session: Session,
@@ -352,9 +350,7 @@ function readIn(session: Session, netns: NetnsRef, objects: readonly SysctlObjec
   );
 }
 
-/**
- * Returns undefined if the namespace or the sysctl is gone, or if the path is a plain file without a mounted namespace.
- */
+/** Returns undefined if the namespace or sysctl is gone, or if no namespace is mounted at the path. */
 function unlessGone<T>(read: () => T): T | undefined {
   try {
     return read();
@@ -366,10 +362,10 @@ function unlessGone<T>(read: () => T): T | undefined {
 
 const ipv6Key = /^net\/ipv6\/conf\/([^/]+)\/(\w+)$/;
 
-/** Holds the IPv6 settings of links, which the kernel reports together with the links. */
+/** Looks up per-link IPv6 sysctls in the link dumps, which already include them. */
 class Ipv6LinkSettings {
   readonly #readings: ReadonlyMap<NetnsRef, NetnsReading>;
-  /** IPv6 settings by link name, for each namespace. Filled on first use. */
+  /** IPv6 settings by namespace and link name. Populated lazily. */
   readonly #byLink = new Map<NetnsRef, ReadonlyMap<string, Ipv6Conf>>();
 
   constructor(readings: readonly NetnsReading[]) {
@@ -380,7 +376,7 @@ class Ipv6LinkSettings {
     const [, link = "", name = ""] = ipv6Key.exec(key) ?? [];
     const conf = this.#confs(netns)?.get(link);
     if (conf === undefined || !Object.hasOwn(conf, name)) return undefined;
-    return String(conf[name as keyof Ipv6Conf]); // hasOwn() has checked it
+    return String(conf[name as keyof Ipv6Conf]); // checked by hasOwn()
   }
 
   #confs(netns: NetnsRef): ReadonlyMap<string, Ipv6Conf> | undefined {

@@ -50,7 +50,7 @@ import {
 import { ipvlanFlags, tunnelSettings, vxlanSettings } from "./link-specs.ts";
 import type { Session } from "./session.ts";
 
-/** Objects that are written by rtnetlink. */
+/** Objects managed over rtnetlink. */
 export type RouteFamilyObject =
   | LinkObject
   | PortObject
@@ -61,12 +61,12 @@ export type RouteFamilyObject =
   | FdbObject
   | NeighbourObject;
 
-/** An operation on an object that is written by rtnetlink. */
+/** An operation that is applied over rtnetlink. */
 export type RouteFamilyOperation = Operation & { readonly object: RouteFamilyObject };
 
 /**
- * Returns the namespace whose socket sends the operation. A link that is moved, or built on a parent, is created by a
- * request in the host's namespace, where the original link or the parent is.
+ * Returns the namespace to send an operation's requests in. Moved links and sub-interfaces are created from
+ * the host namespace, where the original link or the parent lives.
  */
 export function netnsOfRequest({ op, object }: RouteFamilyOperation): NetnsRef {
   if (object.kind !== "link" || op !== "create") return object.netns;
@@ -82,9 +82,8 @@ export function netnsOfRequest({ op, object }: RouteFamilyOperation): NetnsRef {
 }
 
 /**
- * Returns the requests that execute an operation, in order; none if there is nothing to do. Deletions of links are not
- * handled here, because links are deleted in groups. Throws KernelError, ENODEV when a link that the operation needs
- * does not exist.
+ * Returns the ordered requests that implement an operation, which may be none. Link deletions are batched and
+ * handled elsewhere. Throws KernelError (ENODEV if a required link doesn't exist).
  */
 export function routeRequests(session: Session, operation: RouteFamilyOperation): readonly NetlinkRequest[] {
   const { op, object } = operation;
@@ -98,7 +97,7 @@ export function routeRequests(session: Session, operation: RouteFamilyOperation)
     case "port":
       return op === "delete" ? removePort(session, object) : setPort(session, op, object);
     case "address":
-      if (op === "change") return []; // it existed before weft and is still the same
+      if (op === "change") return []; // pre-existing address; nothing to update
       return [
         op === "create" ? addAddress(address(session, object)) : deleteAddress(address(session, object)),
       ];
@@ -148,8 +147,8 @@ function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[
           ? { kind: "vxlan", id: spec.vni, local: spec.local, port: spec.port, ...vxlanSettings }
           : { kind: spec.type };
       const created = createLink({ name, kind, index, mac, group: linkGroup });
-      // The MTU is set in a second request. A bridge that is created with an MTU still adapts it to its ports
-      // (net/bridge/br_if.c, br_mtu_auto_adjust()).
+      // Set the MTU in a separate request. If it is only set at creation, a bridge still adjusts its MTU to
+      // match its ports (net/bridge/br_if.c, br_mtu_auto_adjust()).
       const changed = alias === undefined && mtu === undefined ? [] : [changeLink(index, { alias, mtu })];
       return [created, ...changed];
     }
@@ -169,7 +168,7 @@ function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[
       };
       return [
         createLink({ name, kind: { kind: "veth", peer: far }, index, mtu, mac, group: linkGroup }),
-        // A bridge port needs no address of its own, not even a link-local one.
+        // A bridge port doesn't need an IP address, not even a link-local one.
         changeLink(index, { addrGenMode: "none" }),
       ];
     }
@@ -179,8 +178,8 @@ function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[
 }
 
 /**
- * Creates a link on a parent, directly in its own namespace. The request is sent in the parent's namespace, because the
- * parent's index is valid only there.
+ * Creates a sub-interface directly in its target namespace. The request is sent in the parent's namespace,
+ * because the parent's index is only valid there.
  */
 function onParent(
   session: Session,
@@ -191,7 +190,7 @@ function onParent(
   const index = session.newIndex(netns, name);
   const place = netns === hostNetns ? {} : { netnsFd: session.netnsFd(netns) };
   const aliased = alias === undefined || netns !== hostNetns ? [] : [changeLink(index, { alias })];
-  // The group would move with the link. Under the engine's name for it, the link would look like a leftover.
+  // Don't mark handed-over links: once the engine moves and renames one, it would look like an orphan.
   const mark = handedOver ? {} : { group: linkGroup };
   return [
     createLink({ name, kind: kindOnParent(spec), lower, index, mtu, mac, ...mark, ...place }),
@@ -221,13 +220,14 @@ function linkSettings(
   former: KernelObject,
 ): NetlinkRequest {
   if (spec.type === "veth" && mtu !== undefined) {
-    // The other end needs a socket in its own namespace, so it is changed now, before the datagram is sent.
+    // The peer needs a socket in its own namespace, so update it now, outside the batch.
     const { peer } = spec;
     session.route(peer.netns).execute(changeLink(session.index(peer.netns, peer.name), { mtu }));
   }
   return changeLink(session.index(netns, name), {
     mtu,
-    // The kernel forgets the link's neighbours whenever the address is written (arp_netdev_event in net/ipv4/arp.c).
+    // Setting the MAC address always flushes the link's neighbor entries (arp_netdev_event in
+    // net/ipv4/arp.c).
     mac: former.kind === "link" && former.mac === mac ? undefined : mac,
     alias,
     group: linkGroup,
@@ -235,7 +235,7 @@ function linkSettings(
   });
 }
 
-/** Moves a link from the host's namespace, and sets its new name, MAC address and MTU in the same request. */
+/** Moves a link out of the host namespace, setting its name, MAC address and MTU in the same request. */
 function moveLink(
   session: Session,
   { netns, name, mac, mtu }: LinkObject,
@@ -253,7 +253,7 @@ function moveLink(
   ];
 }
 
-/** Returns a moved link to the host's namespace, under its former name. */
+/** Moves a link back to the host namespace and restores its original name. */
 function returnLink(session: Session, { netns, name, spec }: LinkObject): readonly NetlinkRequest[] {
   if (spec.type !== "moved") return [];
   return [changeLink(session.index(netns, name), { netnsFd: session.netnsFd(hostNetns), name: spec.from })];
@@ -266,13 +266,13 @@ function setPort(
 ): readonly NetlinkRequest[] {
   const index = session.index(netns, link);
   const enslave = changeLink(index, { master: session.index(netns, master) });
-  // A link that is restored to its former master may return to a bond, for example, which has no bridge port settings.
+  // When restoring a link, its original master may be something like a bond, with no bridge port settings.
   const isBridge = op === "create" || session.link(netns, master)?.kind?.kind === "bridge";
   const settings = { hairpin, isolated, ...(tunnel ? tunnelSettings(floods === true) : {}) };
   return isBridge ? [enslave, setBridgePort(index, settings)] : [enslave];
 }
 
-/** Removes a link from its bridge. If somebody has moved it to another master, it stays there. */
+/** Detaches a link from its bridge, unless it has since been moved to another master. */
 function removePort(session: Session, { netns, link, master }: PortObject): readonly NetlinkRequest[] {
   const index = session.index(netns, link);
   const isHere = session.link(netns, link)?.master === session.index(netns, master);
@@ -284,7 +284,7 @@ function address(session: Session, { netns, link, address: value }: AddressObjec
   return { link: session.index(netns, link), address: value, protocol: protocolNumber, ...ofFamily };
 }
 
-/** Programs ask the interface for this address. A subnet with one or two addresses has none (RFC 3021). */
+/** Returns the broadcast address, which applications query. A /31 or /32 has none (RFC 3021). */
 function broadcastOf(address: InterfaceAddress): IpAddress | undefined {
   return lengthOf(address) < 31 ? lastAddress(networkOf(address)) : undefined;
 }
@@ -308,11 +308,11 @@ function fdbRequest(
   if (mac === floodMac && destination !== undefined)
     return (op === "delete" ? deleteFdbEntry : appendFdbEntry)({ ...entry, owner: "self", destination });
   if (destination !== undefined)
-    // The entry is deleted whatever its destination is now.
+    // Delete the entry regardless of its current destination.
     return op === "delete"
       ? deleteFdbEntry({ ...entry, owner: "self" })
       : replaceFdbEntry({ ...entry, owner: "self", destination });
-  // Without NTF_STICKY, any local sandbox could move the entry to its own port: by a frame with this source address.
+  // Without NTF_STICKY, a local container could hijack the entry by spoofing this source MAC address.
   const ofBridge = { ...entry, owner: "master", flags: NTF_STICKY } as const;
   return op === "delete" ? deleteFdbEntry(ofBridge) : replaceFdbEntry(ofBridge);
 }

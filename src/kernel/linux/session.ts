@@ -14,7 +14,7 @@ import * as sys from "../syscalls.ts";
 
 const ENODEV = 19;
 
-/** An open namespace, with netlink sockets that are opened on first use. */
+/** An open namespace and its lazily opened netlink sockets. */
 export interface NetnsSockets {
   readonly fd: number;
   route?: NetlinkSocket;
@@ -40,9 +40,10 @@ export function closeSocketsSlowly({ route, netfilter, xfrm, generic }: NetnsSoc
 }
 
 /**
- * Holds the sockets for one batch of work. They are opened on first use. A socket keeps its namespace alive, so the
- * sockets in sandboxes are closed after the work. The host's sockets are borrowed and stay open: closing an nfnetlink
- * socket waits until the kernel has destroyed what was deleted in its namespace (10 to 20 ms, an RCU grace period).
+ * Holds the lazily opened sockets for one batch of work. Sandbox sockets are closed afterward, because a
+ * socket keeps its namespace alive. Host sockets are borrowed and stay open, because closing an nfnetlink
+ * socket blocks until the kernel has freed the objects deleted in its namespace (an RCU grace period, 10 to
+ * 20 ms).
  */
 export class Session {
   readonly #host: NetnsSockets;
@@ -54,7 +55,7 @@ export class Session {
     this.#host = host;
   }
 
-  /** Returns an open descriptor of the namespace. The session closes it. Throws KernelError. */
+  /** Returns a file descriptor for the namespace, owned by the session. Throws KernelError. */
   netnsFd(netns: NetnsRef): number {
     return this.#sockets(netns).fd;
   }
@@ -78,7 +79,7 @@ export class Session {
     return sockets.netfilter;
   }
 
-  /** Returns an XFRM socket in the namespace. Throws KernelError, EPROTONOSUPPORT on a kernel without IPsec. */
+  /** Returns an XFRM socket in the namespace. Throws KernelError (EPROTONOSUPPORT without IPsec support). */
   xfrm(netns: NetnsRef): NetlinkSocket {
     const sockets = this.#sockets(netns);
     sockets.xfrm ??= inNetns(sockets.fd, () => NetlinkSocket.open(NETLINK_XFRM));
@@ -92,14 +93,14 @@ export class Session {
     return sockets.generic;
   }
 
-  /** Chooses the index of a link before it is created, so that later messages of the same datagram can refer to it. */
+  /** Preallocates a new link's index, so that later messages in the same datagram can refer to it. */
   newIndex(netns: NetnsRef, name: string): number {
     const index = nextIndex();
     this.#indexes.set(`${netns} ${name}`, index);
     return index;
   }
 
-  /** Returns the index of a link. Throws KernelError, ENODEV when the link does not exist. */
+  /** Returns a link's index. Throws KernelError (ENODEV if the link doesn't exist). */
   index(netns: NetnsRef, name: string): number {
     const known = this.#indexes.get(`${netns} ${name}`);
     if (known !== undefined) return known;
@@ -110,12 +111,12 @@ export class Session {
     return link.index;
   }
 
-  /** Returns a link by its name, or undefined when it does not exist. Throws KernelError. */
+  /** Looks up a link by name. Returns undefined if it doesn't exist. Throws KernelError. */
   link(netns: NetnsRef, name: string): Link | undefined {
     return getLink(this.route(netns), name);
   }
 
-  /** Closes everything that the session opened. May be called more than once. */
+  /** Closes everything the session opened. Idempotent. */
   close(): void {
     for (const sockets of this.#open.values()) {
       closeSockets(sockets);
@@ -135,7 +136,7 @@ export class Session {
   }
 }
 
-// The kernel counts its own indexes up from 1. weft's indexes begin far above.
+// The kernel assigns interface indexes upward from 1, so use a much higher range to avoid collisions.
 const lowestIndex = 1 << 28;
 const highestIndex = 2 ** 31 - 1;
 let lastIndex = randomInt(lowestIndex, highestIndex);

@@ -20,14 +20,14 @@ import type {
 
 type WireguardObject = WireguardDeviceObject | WireguardPeerObject | WireguardRouteObject;
 
-/** An operation on an object that is written by WireGuard's netlink family. */
+/** An operation that is applied over WireGuard's generic netlink family. */
 export type WireguardOperation = Operation & { readonly object: WireguardObject };
 
-/** Many NATs forget a flow of UDP after 30 s. WireGuard's makers advise this time: https://www.wireguard.com/quickstart/. */
+/** Many NATs expire UDP flows after 30 s. Recommended by https://www.wireguard.com/quickstart/. */
 const keepaliveSeconds = 25;
 const ENODEV = 19;
 
-/** Returns the objects of one of weft's WireGuard links. Throws KernelError. */
+/** Returns the device, peer and route objects of a weft WireGuard link. Throws KernelError. */
 export function wireguardObjects(socket: NetlinkSocket, netns: NetnsRef, link: string): readonly Found[] {
   const { publicKey, port = 0, mark, peers = [] } = getWireguard(socket, link) ?? {};
   const objects = peers.flatMap(({ publicKey: peer, allowedIps }): WireguardObject[] => [
@@ -73,7 +73,7 @@ function changeOf({ op, object }: WireguardOperation): WireguardChange {
       const allowedIps = [object.prefix];
       if (op !== "delete")
         return { peers: [{ publicKey: object.peer, flags: WGPEER_F_UPDATE_ONLY, allowedIps }] };
-      // Before Linux 6.16, no request removes one allowed IP. So a new peer takes it over, and is removed with it.
+      // Before Linux 6.16 a single allowed IP can't be removed, so move it to a dummy peer and delete that.
       const publicKey = randomBytes(32).toString("base64");
       return {
         peers: [

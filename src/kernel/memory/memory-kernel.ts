@@ -22,12 +22,12 @@ import {
 import { initialSetting, ipv6LinkOf, linksWithoutIpv6 } from "./ipv6-of-links.ts";
 import { refusalOf } from "./refusals.ts";
 
-/** Decides whether an operation is refused, see {@link MemoryKernel.onOperation}. */
+/** Fault injection hook; see {@link MemoryKernel.onOperation}. */
 export type OperationHook = (operation: Operation) => KernelError | undefined;
 
 const acceptRedirects = "net/ipv4/conf/all/accept_redirects";
 
-/** A base chain that another program created. */
+/** A base chain owned by a third-party firewall. */
 export type ForeignChain = Omit<AcceptRuleObject, "kind">;
 
 /** Sysctls that turn on forwarding for a whole namespace, with their address family. */
@@ -36,25 +36,25 @@ const forwardingKeys: ReadonlyMap<string, "ipv4" | "ipv6"> = new Map([
   ["net/ipv6/conf/all/forwarding", "ipv6"],
 ]);
 
-/** Initial values of sysctls, if they are not 0. */
+/** Sysctls with nonzero defaults. */
 const initialSysctls: ReadonlyMap<string, string> = new Map([[acceptRedirects, "1"]]);
 
 /**
- * Simulates the kernel in memory. It stores objects, knows which object contains which, and refuses operations as Linux
- * does. It has no packets. Tests of kernel state run on it and on Linux, and both must agree. `weft plan` uses it to
- * try out a request.
+ * An in-memory kernel simulation. It stores objects, tracks containment, and rejects the same operations as
+ * Linux, but doesn't process packets. Kernel state tests run against both this and Linux, and the results
+ * must match. `weft plan` uses it for dry runs.
  */
 export class MemoryKernel implements Kernel {
   readonly #found = new Map<Identity, Found>();
   readonly #chains = new Map<string, ForeignChain>();
-  /** All effects that were run, in order. */
+  /** Log of executed effects, in order. */
   readonly effects: Effect[] = [];
-  /** All operations that were carried out, in order. */
+  /** Log of successfully applied operations, in order. */
   readonly operations: Operation[] = [];
-  /** Called before each operation. If it returns an error, the operation is refused with this error. For tests. */
+  /** Test hook called before each operation. Returning an error makes the operation fail with it. */
   onOperation: OperationHook = () => undefined;
 
-  /** Adds or changes objects as another program would. An object that already carries weft's mark keeps it. */
+  /** Simulates another process adding or changing objects. Existing objects keep weft's mark. */
   addForeign(objects: readonly KernelObject[]): void {
     for (const object of objects) {
       const identity = identityOf(object);
@@ -63,8 +63,8 @@ export class MemoryKernel implements Kernel {
   }
 
   /**
-   * Replaces the whole state by objects that weft has created or adopted. The kind of an object and the link to which
-   * it belongs determine whether it carries weft's mark.
+   * Resets the state to the given objects, as if weft had created or adopted them. Whether each one is marked
+   * as weft's is inferred from its kind and its link.
    */
   begin(objects: readonly KernelObject[]): void {
     this.#found.clear();
@@ -75,17 +75,17 @@ export class MemoryKernel implements Kernel {
     for (const object of objects) this.#found.set(identityOf(object), foundOf(object, adopted));
   }
 
-  /** Removes objects as another program would. */
+  /** Simulates another process removing objects. */
   removeForeign(objects: readonly KernelObject[]): void {
     for (const object of objects) this.#remove(identityOf(object));
   }
 
-  /** Adds base chains of other programs on the forward hook. */
+  /** Adds third-party base chains on the forward hook. */
   addForeignChains(chains: readonly ForeignChain[]): void {
     for (const chain of chains) this.#chains.set(chainKey(chain), chain);
   }
 
-  /** Removes base chains of other programs, together with weft's rules in them. */
+  /** Removes third-party base chains, along with weft's rules in them. */
   removeForeignChains(chains: readonly ForeignChain[]): void {
     for (const chain of chains) {
       this.#chains.delete(chainKey(chain));
@@ -93,7 +93,6 @@ export class MemoryKernel implements Kernel {
     }
   }
 
-  /** Returns all objects. */
   all(): readonly Found[] {
     return [...this.#found.values()];
   }
@@ -123,8 +122,8 @@ export class MemoryKernel implements Kernel {
   }
 
   /**
-   * Carries out an nftables transaction, or a single operation of another kind. After a refusal Linux still checks the
-   * rest of the transaction, without the refused operations. This method does the same.
+   * Applies an nftables transaction or a single operation of another kind. Like Linux, it skips over a
+   * rejected operation and keeps validating the rest of the transaction.
    */
   #applyRun(run: readonly Operation[]): readonly Outcome[] {
     const before = new Map(run.length > 1 ? this.#found : []);
@@ -176,13 +175,13 @@ export class MemoryKernel implements Kernel {
     if (object.kind === "address" && this.#found.has(identity)) return;
     if (object.kind === "nft-table") this.#putTable(object);
     else if (object.kind === "wireguard-peer")
-      this.#hold({ object: { ...object, search: undefined }, marked: true }); // as it is read
+      this.#hold({ object: { ...object, search: undefined }, marked: true }); // like a dump
     else this.#hold({ object, marked: this.#isMarkedWhenMade(object) });
     if (object.kind === "netns" && object.from !== undefined) this.#rename(object.from, object.netns);
     if (object.kind === "link" && object.spec.type === "ipvlan") this.#shareMode(object.spec);
   }
 
-  /** All ipvlan links of one parent share the mode and the flag of the link that was created or changed last. */
+  /** All ipvlan links on a parent share one mode and flag; the most recent write wins. */
   #shareMode(spec: IpvlanSpec): void {
     for (const { object, marked } of this.all())
       if (object.kind === "link" && object.spec.type === "ipvlan" && object.spec.parent === spec.parent)
@@ -190,8 +189,8 @@ export class MemoryKernel implements Kernel {
   }
 
   /**
-   * Changes the namespace of all objects in `from` to `to`. A namespace that another program created outlives weft's
-   * mount. Its objects must then be found by the path of that program.
+   * Moves all objects from namespace path `from` to `to`. An externally created namespace outlives weft's
+   * mount, after which its objects must be reachable through the original path.
    */
   #rename(from: NetnsRef, to: NetnsRef): void {
     for (const { object, marked } of this.all()) {
@@ -202,8 +201,8 @@ export class MemoryKernel implements Kernel {
   }
 
   /**
-   * Creates or replaces a table. Replacing it removes its elements. But if the new definition keeps an existing chain
-   * (`kept`), the elements remain in all sets that the definition does not contain.
+   * Creates or replaces a table. Replacing a table clears its elements. If it has an existing `kept` chain,
+   * however, sets that aren't in the new definition are preserved with their elements.
    */
   #putTable(object: NftTableObject): void {
     const former = this.#found.get(identityOf(object))?.object;
@@ -236,7 +235,7 @@ export class MemoryKernel implements Kernel {
       this.#remove(identityOf(link));
       this.addForeign([{ kind: "link", netns: hostNetns, name: spec.from, spec: { type: "adopted" } }]);
     } else if (spec.type !== "adopted" && marked) {
-      this.#remove(identityOf(link)); // another program's link of this name stays
+      this.#remove(identityOf(link)); // never delete an unmarked link
     }
   }
 
@@ -254,16 +253,15 @@ export class MemoryKernel implements Kernel {
     if (object.kind !== "sysctl") return;
     const family = forwardingKeys.get(object.key);
     if (family === undefined || object.value === (before?.kind === "sysctl" ? before.value : "0")) return;
-    // Forwarding of a namespace also sets the forwarding of its links. See inet_forward_change() in net/ipv4/devinet.c
-    // and addrconf_fixup_forwarding() in net/ipv6/addrconf.c.
+    // Namespace-wide forwarding propagates to every link. See inet_forward_change() in net/ipv4/devinet.c and
+    // addrconf_fixup_forwarding() in net/ipv6/addrconf.c.
     const ofLinks = new RegExp(`^net/${family}/conf/(?!all/)[^/]+/forwarding$`);
     for (const { object: one, marked } of this.all()) {
       const follows = one.kind === "sysctl" && one.netns === object.netns && ofLinks.test(one.key);
       if (follows) this.#hold({ object: { ...one, value: object.value }, marked });
     }
     if (family === "ipv6") return;
-    // When IPv4 forwarding is turned on, Linux stops accepting ICMP redirects. When it is turned off, Linux accepts
-    // them again.
+    // Linux turns accept_redirects off when IPv4 forwarding is enabled, and back on when it is disabled.
     const redirects = {
       ...object,
       key: acceptRedirects,
@@ -282,15 +280,15 @@ export class MemoryKernel implements Kernel {
     }
   }
 
-  /** Whether the object exists, or an object that the kernel creates together with it. */
+  /** Whether the object exists, either directly or implicitly (as a veth peer). */
   #provides(identity: Identity): boolean {
     if (this.#found.has(identity)) return true;
     return this.all().some(({ object }) => alsoProvides(object).includes(identity));
   }
 
   /**
-   * Returns the requested sysctls that nobody has written, with their initial values. Every sysctl of an existing
-   * namespace has a value, except the IPv6 settings of a link whose MTU is too small for IPv6.
+   * Returns default values for the requested sysctls that were never written. Every sysctl in an existing
+   * namespace has a value, except the IPv6 settings of links whose MTU is too small for IPv6.
    */
   #untouchedSysctls({ lookUp }: KernelQuery): Found[] {
     const without = new Set(this.all().flatMap(({ object }) => linksWithoutIpv6(object)));
@@ -317,8 +315,8 @@ export class MemoryKernel implements Kernel {
 }
 
 /**
- * Returns one of weft's objects as a reader of the kernel finds it. These objects carry no mark: sysctls, links that
- * weft adopted or moved, and the `up` objects of such links and of lo.
+ * Returns a weft object as it would be read back from the kernel. Sysctls, adopted or moved links, and the
+ * `up` state of those links and lo are unmarked.
  */
 function foundOf(object: KernelObject, adopted: ReadonlySet<Identity>): Found {
   switch (object.kind) {
@@ -336,7 +334,7 @@ function foundOf(object: KernelObject, adopted: ReadonlySet<Identity>): Found {
   }
 }
 
-/** Whether another program has moved the port to another bridge. The port then stays there. */
+/** Whether the port was externally moved to a different bridge, in which case it is left alone. */
 function isElsewhere(object: KernelObject, there: KernelObject): boolean {
   return object.kind === "port" && there.kind === "port" && object.master !== there.master;
 }
@@ -345,7 +343,7 @@ function chainKey({ netns, family, table, chain }: ForeignChain): string {
   return identityOf({ kind: "accept-rule", netns, family, table, chain });
 }
 
-/** Returns the table that results when `object` replaces `former`. See rebuildTable() in netlink/nftables. */
+/** Returns the result of replacing `former` with `object`. See rebuildTable() in netlink/nftables. */
 function rebuilt(object: NftTableObject, former: NftTableObject): NftTableObject {
   const { chains, sets } = object.definition;
   const kept = Object.keys(chains).filter(
@@ -364,10 +362,7 @@ function rebuilt(object: NftTableObject, former: NftTableObject): NftTableObject
   return { ...object, definition };
 }
 
-/**
- * Returns the first operations that Linux carries out together: a transaction on the rule set of one namespace, or a
- * single operation.
- */
+/** Returns the next atomic unit: an nftables transaction in one namespace, or a single operation. */
 function nextRun(operations: readonly Operation[]): readonly Operation[] {
   const place = operations[0] === undefined ? undefined : ruleSetOf(operations[0]);
   if (place === undefined) return operations.slice(0, 1);
@@ -375,18 +370,18 @@ function nextRun(operations: readonly Operation[]): readonly Operation[] {
   return end < 0 ? operations : operations.slice(0, end);
 }
 
-/** Returns the namespace whose nftables rule set the operation changes; undefined for other operations. */
+/** Returns the namespace of an nftables operation, or undefined for any other operation. */
 function ruleSetOf({ object }: Operation): NetnsRef | undefined {
   const { kind } = object;
   return kind === "nft-table" || kind === "nft-element" || kind === "accept-rule" ? object.netns : undefined;
 }
 
-/** Returns an object as a reader of the kernel finds it. The kernel does not tell who created a namespace. */
+/** Returns an object as the kernel would report it, which omits a namespace's origin. */
 function asRead(object: KernelObject): KernelObject {
   return object.kind === "netns" ? { kind: "netns", netns: object.netns } : object;
 }
 
-/** Whether the object's path, and not a mark, shows that it is weft's. */
+/** Whether ownership of the object is determined by its path rather than by a mark. */
 function isPlace({ kind }: KernelObject): boolean {
   return kind === "netns" || kind === "file";
 }

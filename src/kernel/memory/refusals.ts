@@ -22,7 +22,7 @@ import {
 } from "../objects.ts";
 import { ipv6LinkOf, linksWithoutIpv6 } from "./ipv6-of-links.ts";
 
-/** Errno numbers of include/uapi/asm-generic/errno-base.h and errno.h. */
+/** Errno values from include/uapi/asm-generic/errno-base.h and errno.h. */
 const errno = {
   ENOENT: 2,
   EBUSY: 16,
@@ -38,17 +38,17 @@ const errno = {
 
 type ErrnoName = keyof typeof errno;
 
-/** The simulated state that determines whether an operation is refused. */
+/** The simulated state that operations are validated against. */
 export interface Inventory {
   get(identity: Identity): Found | undefined;
-  /** Whether the object exists, or an object that the kernel creates together with it. */
+  /** Whether the object exists, either directly or implicitly (as a veth peer). */
   provides(identity: Identity): boolean;
   all(): readonly Found[];
-  /** Whether this base chain of another program exists. */
+  /** Whether the given third-party base chain exists. */
   hasForeignChain(chain: Omit<AcceptRuleObject, "kind">): boolean;
 }
 
-/** Returns the error with which Linux would refuse the operation; undefined when Linux would carry it out. */
+/** Returns the error that Linux would return for the operation, or undefined if it would succeed. */
 export function refusalOf(inventory: Inventory, operation: Operation): KernelError | undefined {
   const { op, object } = operation;
   if (op === "delete") return undefined;
@@ -111,7 +111,7 @@ function missingContainer(inventory: Inventory, object: KernelObject): ErrnoName
   return missing.startsWith("link ") && object.kind !== "sysctl" ? "ENODEV" : "ENOENT";
 }
 
-/** Linux's errors for a setting, an address or a route on a link without IPv6. */
+/** The errors Linux returns for an IPv6 sysctl, address or route on a link without IPv6. */
 const refusalWithoutIpv6: Partial<Record<KernelObject["kind"], ErrnoName>> = {
   sysctl: "ENOENT",
   address: "EINVAL",
@@ -138,10 +138,7 @@ function whyNotLink(
   return whyNotOnParent(inventory, spec);
 }
 
-/**
- * A link passes its received frames to only one kind of receiver: a bridge, macvlan links or ipvlan links. VLAN links
- * are independent of this.
- */
+/** A link can have only one receive handler: bridge, macvlan or ipvlan. VLAN links don't need one. */
 function whyNotOnParent(inventory: Inventory, spec: LinkSpec): ErrnoName | undefined {
   if (spec.type !== "vlan" && spec.type !== "macvlan" && spec.type !== "ipvlan") return undefined;
   const siblings = childrenOf(inventory, hostNetns, spec.parent);
@@ -158,7 +155,7 @@ function whyNotOnParent(inventory: Inventory, spec: LinkSpec): ErrnoName | undef
   return isAlone && others.length > 0 ? "EINVAL" : undefined;
 }
 
-/** A VLAN link can go up only if its parent is up. */
+/** A VLAN link can only be brought up if its parent is up. */
 function whyNotUp(inventory: Inventory, { netns, link }: UpObject): ErrnoName | undefined {
   const object = inventory.get(linkIdentity(netns, link))?.object;
   if (object?.kind !== "link" || object.spec.type !== "vlan") return undefined;
@@ -170,7 +167,7 @@ function takesFrames({ type }: LinkSpec): boolean {
   return type === "macvlan" || type === "ipvlan";
 }
 
-/** Returns the links that are built on a link of the host's namespace. */
+/** Returns the sub-interfaces of a link in the host namespace. */
 function childrenOf(inventory: Inventory, netns: NetnsRef, parent: string): LinkSpec[] {
   if (netns !== hostNetns) return [];
   return inventory
@@ -180,7 +177,7 @@ function childrenOf(inventory: Inventory, netns: NetnsRef, parent: string): Link
     );
 }
 
-/** The link must be up. A gateway must be link-local or in the network of one of the link's addresses. */
+/** The link must be up, and any gateway must be link-local or in one of the link's subnets. */
 function whyNotRoute(inventory: Inventory, route: RouteObject): ErrnoName | undefined {
   const { netns, link, destination, gateway } = route;
   const up = inventory.get(identityOf({ kind: "up", netns, link })) !== undefined;

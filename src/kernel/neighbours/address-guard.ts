@@ -4,34 +4,33 @@ import type { ClaimListener } from "./claim-listener.ts";
 import type { Claim } from "./claims.ts";
 import { probeFrame } from "./frames.ts";
 
-/** Interval between two reads of the received frames, ms. */
+/** How often to poll for received frames. */
 export const stepMs = 10;
 
-/** Defends addresses that a probe has found free, until the link that will have them can answer for itself. */
+/** Defends successfully probed addresses until they are assigned to a link that can respond itself. */
 export interface AddressGuard {
-  /** Returns those addresses that another host holds or is about to take, as far as received frames show it. */
+  /** Returns the guarded addresses that another host has been seen using or claiming. */
   held(): readonly HeldAddress[];
-  /** Stops listening. Further calls have no effect. */
+  /** Stops listening. Idempotent. */
   end(): void;
 }
 
-/** An address that another host on the link holds or is about to take. */
+/** An address that another host on the link is using or about to claim. */
 export interface HeldAddress {
   readonly address: IpAddress;
   readonly mac: MacAddress;
 }
 
-/** A guard that never finds a conflict. */
+/** A no-op guard that never reports a conflict. */
 export const noGuard: AddressGuard = { held: () => [], end: () => {} };
 
 /**
- * Returns a function that records in `held` the claims of other hosts to the probed addresses. `mac` is the MAC address
- * from which this host probes. Claims by the MAC addresses `ours` are ignored.
+ * Returns a handler that records other hosts' claims on the probed addresses in `held`. `mac` is the source
+ * MAC address of our probes. Claims from the MAC addresses in `ours` are ignored.
  *
- * If two hosts probe for one address at the same time, the host with the lower MAC address may take it. RFC 5227 §2.1.1
- * makes both hosts give up. But two hosts that assign the addresses of one range in ascending order would then collide
- * again at every next address. The function answers the other host with one more probe, because that host may have
- * started to listen only after the last one.
+ * If two hosts probe for the same address simultaneously, the lower MAC address wins. RFC 5227 §2.1.1 has
+ * both hosts back off, but two hosts allocating sequentially from the same range would then collide on every
+ * address. The winner sends an extra probe, in case the other host started listening after the last one.
  */
 export function claimRecorder(
   listener: ClaimListener,
@@ -48,7 +47,7 @@ export function claimRecorder(
   };
 }
 
-/** Reads received frames until the signal aborts. Rejects with KernelError, or with the clock's error. */
+/** Polls for frames until the signal aborts. Rejects with KernelError or the error from `clock.sleep`. */
 export async function keepListening(
   listener: ClaimListener,
   clock: Pick<Clock, "sleep">,
@@ -60,10 +59,7 @@ export async function keepListening(
   }
 }
 
-/**
- * Reads received frames. Ignores the errors of a link that is down or gone, because such a link receives nothing.
- * Throws KernelError.
- */
+/** Reads pending frames, ignoring errors from a link that is down or deleted. Throws KernelError. */
 export function readUnlessLost(listener: ClaimListener): void {
   try {
     listener.read();
@@ -72,7 +68,7 @@ export function readUnlessLost(listener: ClaimListener): void {
   }
 }
 
-/** Whether the error means that the link is down or gone. */
+/** Whether the error means that the link is down or has been deleted. */
 export function isLinkLost(error: unknown): boolean {
   return isKernelError(error, "ENETDOWN", "ENODEV", "ENXIO");
 }

@@ -12,48 +12,43 @@ import {
 import { ClaimListener, type ClaimSubscription } from "./claim-listener.ts";
 import { probeFrame } from "./frames.ts";
 
-/** Describes which addresses to probe for, and for how long. */
+/** Parameters for a duplicate address probe. */
 export interface AddressProbe {
   readonly addresses: readonly IpAddress[];
-  /** MAC addresses that may hold the addresses. Their claims are ignored. */
+  /** MAC addresses that may legitimately use the addresses. Their claims are ignored. */
   readonly ours: readonly MacAddress[];
-  /** Time to listen for answers, ms. */
+  /** How long to wait for replies. */
   readonly windowMs: number;
-  /** Ends the probe early when it returns true. When absent, the probe lasts for the whole time. */
+  /** Stops the probe early when it returns true. By default, the probe runs for the full window. */
   readonly isEnough?: (held: readonly HeldAddress[]) => boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The link on which to probe. */
+/** The link to send probes on. */
 export interface ProbedLink {
   readonly index: number;
   readonly mac: MacAddress;
 }
 
-/**
- * Number of probes per address. They are spread evenly over the time, because one may be lost (PROBE_NUM of RFC 5227
- * §1.1).
- */
+/** Probes per address, spread evenly over the window to tolerate loss (PROBE_NUM in RFC 5227 §1.1). */
 const probeCount = 3;
 
-/**
- * Finds out which addresses other hosts hold on the links of one namespace. Several probes can run at the same time.
- */
+/** Detects address conflicts with other hosts on a namespace's links. Supports concurrent probes. */
 export class AddressProber {
   readonly #netnsFd: number;
   readonly #clock: Pick<Clock, "monotonic" | "sleep">;
-  /** By the index of their link. */
+  /** Keyed by interface index. */
   readonly #listeners = new Map<number, ClaimListener>();
 
-  /** The caller remains the owner of `netnsFd` and must keep it open while a probe runs. */
+  /** The caller retains ownership of `netnsFd` and must keep it open while probes are running. */
   constructor(netnsFd: number, clock: Pick<Clock, "monotonic" | "sleep">) {
     this.#netnsFd = netnsFd;
     this.#clock = clock;
   }
 
   /**
-   * Probes for the addresses and returns those that another host holds, see {@link claimRecorder}. If the link goes
-   * down or disappears, the answers up to then count. Throws ABORTED and KernelError.
+   * Probes the addresses and returns those in use by another host; see {@link claimRecorder}. If the link
+   * goes down or is deleted, returns the conflicts found so far. Throws ABORTED or KernelError.
    */
   async probe(link: ProbedLink, request: AddressProbe): Promise<readonly HeldAddress[]> {
     const held = new Map<IpAddress, MacAddress>();
@@ -73,9 +68,9 @@ export class AddressProber {
   }
 
   /**
-   * Keeps listening for claims to addresses that {@link AddressProber.probe} has found free, until the guard ends.
-   * Another host may claim such an address before it is in use. If the link is down or gone, the guard never finds a
-   * conflict. Throws KernelError.
+   * Watches for conflicts on addresses that {@link AddressProber.probe} found free, since another host may
+   * claim one before we assign it. Runs until the guard is ended. If the link is down or deleted, the guard
+   * reports no conflicts. Throws KernelError.
    */
   guard(link: ProbedLink, { addresses, ours }: Pick<AddressProbe, "addresses" | "ours">): AddressGuard {
     const held = new Map<IpAddress, MacAddress>();
@@ -95,7 +90,7 @@ export class AddressProber {
       throw error;
     }
     const listening = keepListening(listener, this.#clock, ended.signal);
-    listening.catch(() => {}); // held() reads again and throws the error itself
+    listening.catch(() => {}); // held() reads again and surfaces the error
     return {
       held: () => {
         if (!ended.signal.aborted) readUnlessLost(listener);
@@ -116,7 +111,7 @@ export class AddressProber {
     if (listener.idle && this.#listeners.get(index) === listener) this.#listeners.delete(index);
   }
 
-  /** Sends the probes and collects the answers, until the time is over or the answers are enough. */
+  /** Sends probes and collects replies until the window expires or `isEnough` returns true. */
   async #exchange(
     listener: ClaimListener,
     mac: MacAddress,
@@ -127,8 +122,8 @@ export class AddressProber {
     const spacing = windowMs / probeCount;
     const begin = this.#clock.monotonic();
     for (let sent = 0; ; ) {
-      // Take the time before reading the answers. If the event loop was blocked, all answers up to this time already
-      // wait in the socket.
+      // Read the clock before the socket, so that every reply up to this time is seen even if the event loop
+      // stalled.
       const elapsed = this.#clock.monotonic() - begin;
       if (sent < probeCount && elapsed >= sent * spacing) {
         for (const [family, frame] of frames) listener.send(family, frame);

@@ -2,19 +2,14 @@ import { addressToBytes, type Family, type IpAddress } from "../../core/index.ts
 import { bpf, encodeBpf } from "../bpf.ts";
 import { icmpv6, neighbourAdvertisementType, neighbourSolicitationType } from "./frames.ts";
 
-/**
- * Offsets of include/uapi/linux/filter.h. A load from SKF_AD_OFF or above returns metadata of the frame, not its bytes.
- */
+/** From include/uapi/linux/filter.h. Loads relative to SKF_AD_OFF read frame metadata instead of data. */
 const SKF_AD_OFF = -0x1000;
 const SKF_AD_PKTTYPE = 4;
 const SKF_AD_IFINDEX = 8;
-/**
- * Packet type of include/uapi/linux/if_packet.h: the frame is for another host, or for a VLAN that this host does not
- * have.
- */
+/** Packet type for frames addressed to another host or an unknown VLAN (include/uapi/linux/if_packet.h). */
 const PACKET_OTHERHOST = 3;
 
-/** Offsets in an Ethernet frame, bytes. */
+/** Byte offsets within an Ethernet frame. */
 const arpSender = 28;
 const arpTarget = 38;
 const ipv6NextHeader = 20;
@@ -24,22 +19,21 @@ const neighbourTargetEnd = 74;
 const wholeFrame = 0x4_0000;
 
 /**
- * Maximum number of addresses that a filter compares. While a socket changes its filter, the old and the new one must
- * together fit into net.core.optmem_max. Before Linux 6.8 this is 20480 bytes, enough for 150 addresses. The kernel
- * also limits a filter to 4096 instructions (BPF_MAXINSNS).
+ * Maximum number of addresses per filter. When a filter is replaced, the old and new programs must fit in
+ * net.core.optmem_max together. Before Linux 6.8 that is 20480 bytes, enough for 150 addresses. Filters are
+ * also limited to 4096 instructions (BPF_MAXINSNS).
  */
 const mostNamed = 60;
 
 /**
- * Returns a classic BPF program, an array of struct sock_filter, for a packet socket. The socket must be bound to the
- * link with index `index` and to ARP or IPv6. All `addresses` must be of `family`.
+ * Builds a classic BPF program (a struct sock_filter array) for a packet socket bound to ARP or IPv6 on link
+ * `index`. All `addresses` must belong to `family`.
  *
- * The program accepts only frames that may contain a claim to one of the addresses. So other traffic costs this process
- * nothing and does not fill the socket's buffer. For more than `mostNamed` addresses, the program accepts claims to any
- * address.
+ * The filter only accepts frames that might claim one of the addresses, so unrelated traffic uses no CPU or
+ * socket buffer space. With more than `mostNamed` addresses, it accepts claims on any address.
  *
- * The program rejects frames for other links. The socket also receives these frames while they are on their way to a
- * VLAN or macvlan link that is built on this link.
+ * It also drops frames destined for the link's VLAN or macvlan sub-interfaces, which the socket would
+ * otherwise receive.
  */
 export function claimFilter(index: number, family: Family, addresses: readonly IpAddress[]): Buffer {
   const instructions: readonly Buffer[] = [
@@ -71,7 +65,7 @@ function neighbourDiscoveryOf(addresses: readonly IpAddress[]): readonly Buffer[
   const judged =
     addresses.length > mostNamed
       ? [instruction(bpf.loadByte, icmpv6Type), ...types.flatMap(passIf)]
-      : // Compare only the last 4 bytes, in which the addresses of a link differ. The receiver compares the rest.
+      : // Match only the last 4 bytes, where on-link addresses differ. The listener checks the rest.
         [
           instruction(bpf.loadWord, neighbourTargetEnd),
           ...addresses.flatMap((address) => passIf(wordOf(address, 12))),
@@ -90,10 +84,7 @@ function instruction(code: number, k: number, ifTrue = 0, ifFalse = 0): Buffer {
 const pass = instruction(bpf.return, wholeFrame);
 const reject = instruction(bpf.return, 0);
 
-/**
- * Accepts the frame if the loaded value is `value`. All jumps are short, because a conditional jump can skip at most
- * 255 instructions.
- */
+/** Accepts the frame if the loaded value equals `value`. Returns inline, as jumps are limited to 255. */
 function passIf(value: number): readonly Buffer[] {
   return [instruction(bpf.jumpIfEqual, value, 0, 1), pass];
 }

@@ -7,26 +7,26 @@ import { type Claim, readClaim } from "./claims.ts";
 import { allNodesMac, ETH_P_ARP, ETH_P_IPV6, solicitedNodeMac } from "./frames.ts";
 import { AF_PACKET, joinMulticast, leaveMulticast, linkLayerAddress } from "./packet-socket.ts";
 
-/** Number of bytes read from each frame. A longer frame contains no claim after them. */
+/** Bytes to read from each frame. Any address claim fits within this length. */
 const frameBytes = 2048;
-/** Maximum number of frames per read of a socket, so that a flood on the link cannot block the process. */
+/** Maximum frames to read from a socket per poll, so that a packet flood can't block the event loop. */
 const framesAtOnce = 256;
 
-/** Asks for the claims to some addresses. */
+/** A subscription to ARP or NDP claims on a set of addresses. */
 export interface ClaimSubscription {
   readonly addresses: readonly IpAddress[];
   readonly onClaim: (claim: Claim) => void;
 }
 
-// Each frame is decoded before the next receive.
+// Safe to share, because each frame is decoded before the next is received.
 const received = Buffer.allocUnsafe(frameBytes);
 
 /**
- * Listens for claims to addresses on one link, and sends probes there. The link needs no address and does not become
- * promiscuous.
+ * Sends probes and listens for address claims on one link. The link doesn't need an IP address or promiscuous
+ * mode.
  *
- * All subscriptions share one packet socket per address family. Closing such a socket waits for an RCU grace period, and
- * sharing it avoids a wait for each subscription.
+ * Subscriptions share one packet socket per address family, because closing a packet socket blocks for an RCU
+ * grace period.
  */
 export class ClaimListener {
   readonly #netnsFd: number;
@@ -44,14 +44,12 @@ export class ClaimListener {
     this.#index = index;
   }
 
-  /** Whether there are no subscriptions. No socket is open then. */
+  /** True if there are no subscriptions, and therefore no open sockets. */
   get idle(): boolean {
     return this.#subscriptions.size === 0;
   }
 
-  /**
-   * Adds a subscription. Throws KernelError; ENODEV and ENXIO mean that the link is gone. Nothing is added then.
-   */
+  /** Adds a subscription, rolling back on failure. Throws KernelError (ENODEV/ENXIO if the link is gone). */
   subscribe(subscription: ClaimSubscription): void {
     this.#subscriptions.add(subscription);
     for (const address of subscription.addresses) {
@@ -68,7 +66,7 @@ export class ClaimListener {
     }
   }
 
-  /** Removes a subscription. After the last one, the sockets close in the background. */
+  /** Removes a subscription. Removing the last one closes the sockets in the background. */
   unsubscribe(subscription: ClaimSubscription): void {
     if (!this.#subscriptions.delete(subscription)) return;
     for (const address of subscription.addresses) {
@@ -81,14 +79,14 @@ export class ClaimListener {
       for (const family of familiesOf(subscription)) this.#stopListening(family, subscription);
       return;
     }
-    for (const fd of this.#sockets.values()) void sys.closeSlowly(fd); // this also ends the multicast memberships
+    for (const fd of this.#sockets.values()) void sys.closeSlowly(fd); // also leaves the multicast groups
     this.#sockets.clear();
     this.#filters.clear();
   }
 
   /**
-   * Sends a frame about an address of `family`. The frame is lost when the kernel has no buffer for it. Throws
-   * KernelError; ENETDOWN means that the link is down.
+   * Sends a frame on the socket for `family`, dropping it if the kernel is out of buffers. Throws KernelError
+   * (ENETDOWN if the link is down).
    */
   send(family: Family, frame: Uint8Array): void {
     const fd = this.#sockets.get(family);
@@ -100,10 +98,7 @@ export class ClaimListener {
     }
   }
 
-  /**
-   * Passes the claims received since the last call to the subscribers. Throws KernelError; ENETDOWN means that the link
-   * has gone down.
-   */
+  /** Delivers newly received claims to subscribers. Throws KernelError (ENETDOWN if the link went down). */
   read(): void {
     for (const fd of this.#sockets.values()) {
       for (let i = 0; i < framesAtOnce; i++) {
@@ -127,7 +122,7 @@ export class ClaimListener {
   }
 
   #open(family: Family): number {
-    // With protocol 0 the socket receives nothing until it has its filter and is bound.
+    // Protocol 0 keeps the socket from receiving anything until we attach the filter and bind it.
     const fd = inNetns(this.#netnsFd, () => sys.socket(AF_PACKET, sys.SOCK_RAW, 0));
     try {
       this.#setFilter(family, fd);

@@ -9,10 +9,10 @@ import {
   onLinkHopLimit,
 } from "./frames.ts";
 
-/** The claim of a host to an IP address, as read from a frame. */
+/** A host's claim on an IP address, parsed from an ARP or NDP frame. */
 export interface Claim {
   readonly address: IpAddress;
-  /** `holds`: the host has the address. `probes`: the host wants to take the address and asks whether it is free. */
+  /** `holds`: the host is using the address. `probes`: it is checking whether the address is free. */
   readonly claim: "holds" | "probes";
   /** MAC address of the host that claims the address. */
   readonly mac: MacAddress;
@@ -21,17 +21,17 @@ export interface Claim {
 const ethernetHeader = 14;
 const arpBytes = 28;
 const ipv6Header = 40;
-/** Size of a neighbour solicitation or advertisement without options, bytes. */
+/** Size in bytes of a neighbor solicitation or advertisement, excluding options. */
 const neighbourMessage = 24;
 const sourceLinkAddress = 1;
 const targetLinkAddress = 2;
 
 /**
- * Reads the claim in an Ethernet frame. Claims are in ARP packets (RFC 5227 §2.1.1), in neighbour advertisements, and
- * in neighbour solicitations from the unspecified address (RFC 4862 §5.4.3, §5.4.4).
+ * Parses an address claim from an Ethernet frame. ARP packets (RFC 5227 §2.1.1), neighbor advertisements, and
+ * neighbor solicitations from the unspecified address (RFC 4862 §5.4.3, §5.4.4) all count as claims.
  *
- * Returns undefined for all other frames, and for frames that fail the checks required by RFC 826 and RFC 4861 §7.1.
- * Never throws, because the frames come from untrusted hosts.
+ * Returns undefined for any other frame, or one that fails validation under RFC 826 and RFC 4861 §7.1. Never
+ * throws, because the input is untrusted.
  */
 export function readClaim(frame: Uint8Array): Claim | undefined {
   const bytes = Buffer.from(frame.buffer, frame.byteOffset, frame.length);
@@ -64,7 +64,7 @@ function neighbourClaim(frame: Buffer): Claim | undefined {
   const [source, destination] = [packet.subarray(8, 24), packet.subarray(24, 40)];
   if (message.readUInt8(1) !== 0 || icmpv6Checksum(source, destination, message) !== 0) return undefined;
   const target = message.subarray(8, 24);
-  if (target.readUInt8(0) === 0xff) return undefined; // no host holds a multicast address
+  if (target.readUInt8(0) === 0xff) return undefined; // the target can't be multicast
   const options = linkAddresses(message.subarray(neighbourMessage));
   const frameSource = unicast(frame.subarray(6, 12));
   if (options === undefined || frameSource === undefined) return undefined;
@@ -76,10 +76,7 @@ function neighbourClaim(frame: Buffer): Claim | undefined {
   return { address, claim: "probes", mac: frameSource };
 }
 
-/**
- * Returns the Ethernet addresses in a message's options, by option type. Returns undefined when an option's length is
- * invalid (RFC 4861 §4.6).
- */
+/** Returns the MAC addresses in NDP options by type, or undefined on a bad length (RFC 4861 §4.6). */
 function linkAddresses(options: Buffer): ReadonlyMap<number, MacAddress> | undefined {
   const found = new Map<number, MacAddress>();
   for (let at = 0; at < options.length; ) {
@@ -92,7 +89,7 @@ function linkAddresses(options: Buffer): ReadonlyMap<number, MacAddress> | undef
   return found;
 }
 
-/** Returns undefined for an address that no interface can have. */
+/** Parses a MAC address. Returns undefined if it is multicast or all zeros. */
 function unicast(mac: Buffer): MacAddress | undefined {
   const group = (mac.readUInt8(0) & 1) === 1;
   return group || mac.every((byte) => byte === 0) ? undefined : macFromBytes(mac);

@@ -1,17 +1,14 @@
 import { addressToBytes, type IpAddress, isIpv4, type MacAddress, macToBytes } from "../../core/index.ts";
 
-/** EtherTypes of include/uapi/linux/if_ether.h. */
+/** EtherTypes from include/uapi/linux/if_ether.h. */
 export const ETH_P_ARP = 0x0806;
 export const ETH_P_IPV6 = 0x86dd;
-/** Types of ICMPv6 messages (RFC 4861 §4.3, §4.4). */
+/** ICMPv6 message types (RFC 4861 §4.3, §4.4). */
 export const neighbourSolicitationType = 135;
 export const neighbourAdvertisementType = 136;
 /** IPPROTO_ICMPV6. */
 export const icmpv6 = 58;
-/**
- * Hop limit of every valid neighbour discovery packet. It proves that no router has forwarded the packet (RFC 4861
- * §7.1).
- */
+/** Required hop limit for NDP packets, which proves that no router forwarded them (RFC 4861 §7.1). */
 export const onLinkHopLimit = 255;
 
 const ethernetBroadcast = Buffer.alloc(6, 0xff);
@@ -19,12 +16,10 @@ const allNodes = Buffer.from("ff020000000000000000000000000001", "hex");
 const anyIpv4 = Buffer.alloc(4);
 const anyIpv6 = Buffer.alloc(16);
 
-/**
- * Ethernet address of the multicast group ff02::1, all nodes (RFC 2464 §7). Answers to an IPv6 probe are sent to it.
- */
+/** MAC address of the all-nodes group ff02::1 (RFC 2464 §7), where replies to IPv6 probes are sent. */
 export const allNodesMac: Uint8Array = multicastMac(allNodes);
 
-/** Returns the Ethernet frame that announces to all hosts on the link that `mac` holds the address. */
+/** Builds a gratuitous ARP or unsolicited neighbor advertisement mapping `address` to `mac`. */
 export function announcementFrame(mac: MacAddress, address: IpAddress): Buffer {
   const sender = macToBytes(mac);
   const ip = addressToBytes(address);
@@ -32,8 +27,8 @@ export function announcementFrame(mac: MacAddress, address: IpAddress): Buffer {
 }
 
 /**
- * Returns the Ethernet frame that asks whether any host holds the address. It is an ARP probe (RFC 5227 §1.1), or a
- * neighbour solicitation as in duplicate address detection (RFC 4862 §5.4.2). It contains no IP address of the sender.
+ * Builds a frame that checks whether an address is in use: an ARP probe (RFC 5227 §1.1) or a duplicate
+ * address detection neighbor solicitation (RFC 4862 §5.4.2). The sender IP is left unspecified.
  */
 export function probeFrame(mac: MacAddress, address: IpAddress): Buffer {
   const sender = macToBytes(mac);
@@ -41,17 +36,14 @@ export function probeFrame(mac: MacAddress, address: IpAddress): Buffer {
   return isIpv4(address) ? arpRequest(sender, anyIpv4, ip) : solicitation(sender, ip);
 }
 
-/** Returns the Ethernet address to which solicitations for an IPv6 address are sent (RFC 4291 §2.7.1). */
+/** Returns the solicited-node multicast MAC address for an IPv6 address (RFC 4291 §2.7.1). */
 export function solicitedNodeMac(address: IpAddress): Uint8Array {
   return multicastMac(solicitedNode(addressToBytes(address)));
 }
 
-/**
- * Returns a broadcast ARP request (RFC 826). In an announcement `sender` and `target` are the same address (RFC 5227
- * §2.3).
- */
+/** Builds a broadcast ARP request (RFC 826). Announcements set `sender` to `target` (RFC 5227 §2.3). */
 function arpRequest(mac: Uint8Array, sender: Uint8Array, target: Uint8Array): Buffer {
-  // Ethernet, IPv4, the lengths of both addresses, request.
+  // Hardware type Ethernet, protocol IPv4, address lengths 6 and 4, opcode request.
   const fixed = Buffer.from([0, 1, 8, 0, 6, 4, 0, 1]);
   return Buffer.concat([
     ethernetBroadcast,
@@ -65,17 +57,17 @@ function arpRequest(mac: Uint8Array, sender: Uint8Array, target: Uint8Array): Bu
   ]);
 }
 
-/** Returns a neighbour advertisement to all nodes, with the override flag (RFC 4861 §4.4, §7.2.6). */
+/** Builds an all-nodes neighbor advertisement with the override flag set (RFC 4861 §4.4, §7.2.6). */
 function unsolicitedAdvertisement(mac: Uint8Array, address: Uint8Array): Buffer {
   const override = 0x20;
-  const option = Buffer.from([2, 1, ...mac]); // target link-layer address, in units of 8 bytes
+  const option = Buffer.from([2, 1, ...mac]); // target link-layer address option, 8 bytes long
   const message = [Buffer.from([neighbourAdvertisementType, 0, 0, 0, override, 0, 0, 0]), address, option];
   return icmpv6Frame(mac, address, allNodes, Buffer.concat(message));
 }
 
 /**
- * Returns a neighbour solicitation from the unspecified address. Such a message must not contain the sender's
- * link-layer address (RFC 4861 §4.3).
+ * Builds a neighbor solicitation from the unspecified address, which must not include the source link-layer
+ * address option (RFC 4861 §4.3).
  */
 function solicitation(mac: Uint8Array, target: Uint8Array): Buffer {
   const message = Buffer.concat([Buffer.from([neighbourSolicitationType, 0, 0, 0, 0, 0, 0, 0]), target]);
@@ -100,15 +92,12 @@ function icmpv6Frame(mac: Uint8Array, source: Uint8Array, destination: Uint8Arra
   ]);
 }
 
-/**
- * Returns the solicited-node multicast address: ff02::1:ff00:0/104 and the last three bytes of `address` (RFC 4291
- * §2.7.1).
- */
+/** Returns the solicited-node address: ff02::1:ff00:0/104 plus the low 24 bits (RFC 4291 §2.7.1). */
 function solicitedNode(address: Uint8Array): Buffer {
   return Buffer.concat([Buffer.from("ff0200000000000000000001ff", "hex"), address.subarray(13)]);
 }
 
-/** Returns the Ethernet address of an IPv6 multicast group: 33:33 and the group's last four bytes (RFC 2464 §7). */
+/** Returns an IPv6 multicast group's MAC address: 33:33 plus its last four bytes (RFC 2464 §7). */
 function multicastMac(group: Uint8Array): Buffer {
   return Buffer.concat([Buffer.from([0x33, 0x33]), group.subarray(12)]);
 }
@@ -118,8 +107,8 @@ function etherType(type: number): Buffer {
 }
 
 /**
- * Returns the checksum of an ICMPv6 message (RFC 4443 §2.3). It covers the message and the pseudo-header of RFC 8200
- * §8.1. For a message that already contains the correct checksum, the result is 0.
+ * Computes the ICMPv6 checksum (RFC 4443 §2.3) over the message and the pseudo-header (RFC 8200 §8.1).
+ * Returns 0 if the message already contains a valid checksum.
  */
 export function icmpv6Checksum(source: Uint8Array, destination: Uint8Array, message: Uint8Array): number {
   const lengthAndNext = Buffer.from([0, 0, message.length >> 8, message.length & 0xff, 0, 0, 0, icmpv6]);

@@ -1,11 +1,11 @@
 import { type Codec, readU16, type Value, type Writer } from "./wire.ts";
 
 const headerSize = 4;
-/** Flag in an attribute's type: the payload is a set of attributes. See include/uapi/linux/netlink.h. */
+/** Attribute type flag that marks a payload of nested attributes. See include/uapi/linux/netlink.h. */
 const NLA_F_NESTED = 0x8000;
 const NLA_TYPE_MASK = 0x3fff;
 
-/** Declares one attribute of a set: the kernel's number and the codec of the value. */
+/** An attribute declaration: its netlink type number and the codec for its value. */
 export interface Attribute<T> {
   readonly number: number;
   readonly codec: Codec<T>;
@@ -13,7 +13,7 @@ export interface Attribute<T> {
   readonly nested: boolean;
 }
 
-/** Declares a set of attributes. The names are chosen freely; attributes are written in the order of declaration. */
+/** Schema for a set of attributes. Names are arbitrary; attributes are written in declaration order. */
 export type AttributeShape = Readonly<Record<string, Attribute<unknown>>>;
 
 /** The values of a set of attributes. Every attribute is optional. */
@@ -21,26 +21,26 @@ export type AttributeValues<S extends AttributeShape> = {
   readonly [K in keyof S]?: (S[K] extends Attribute<infer T> ? T : never) | undefined;
 };
 
-/** Declares an attribute by the kernel's number and the codec of its value. */
+/** Declares an attribute with the given type number and value codec. */
 export function attribute<T>(number: number, codec: Codec<T>): Attribute<T> {
   return { number, codec, nested: false };
 }
 
-/** Declares an attribute whose value is a set of attributes. It is written with NLA_F_NESTED. */
+/** Declares an attribute that contains other attributes and is written with NLA_F_NESTED. */
 export function nested<T>(number: number, codec: Codec<T>): Attribute<T> {
   return { number, codec, nested: true };
 }
 
 /**
- * Returns a codec for a set of attributes. Reading skips undeclared numbers, because newer kernels add attributes. If
- * an attribute occurs more than once, the last one counts.
+ * Returns a codec for a set of attributes. Decoding skips unknown types, since newer kernels add attributes.
+ * If an attribute is repeated, the last one wins.
  */
 export function attributes<const S extends AttributeShape>(shape: S): Codec<AttributeValues<S>> {
   const declared = Object.entries(shape);
   const byNumber = new Map(declared.map(([name, one]) => [one.number, { name, codec: one.codec }]));
   return {
     write(writer, values) {
-      // AttributeValues has checked the names and the types of the values. Access by a string loses these types.
+      // AttributeValues already enforces the names and types; the cast only allows indexing by string.
       const given = values as Readonly<Record<string, unknown>>;
       for (const [name, one] of declared) {
         const value = given[name];
@@ -56,12 +56,12 @@ export function attributes<const S extends AttributeShape>(shape: S): Codec<Attr
         const value = known.codec.read(buffer.subarray(start, end));
         if (value !== undefined) result[known.name] = value;
       });
-      return result as AttributeValues<S>; // each key is a declared name, and its codec read the value
+      return result as AttributeValues<S>; // keys and values were built from the schema
     },
   };
 }
 
-/** Returns a codec for a list that repeats one attribute: `[LIST_ELEM: ..., LIST_ELEM: ...]`. */
+/** Returns a codec for a list encoded as a repeated attribute: `[LIST_ELEM: ..., LIST_ELEM: ...]`. */
 export function attributeList<T>(
   number: number,
   codec: Codec<T>,
@@ -93,10 +93,7 @@ export function writeAttribute(
   endAttribute(writer, start);
 }
 
-/**
- * Writes an attribute's header and returns its offset. Call {@link endAttribute} with this offset after writing the
- * value.
- */
+/** Writes an attribute header and returns the offset to pass to {@link endAttribute} after the value. */
 export function beginAttribute(writer: Writer, number: number, isNested: boolean): number {
   const start = writer.length;
   writer.u16(0);
@@ -122,8 +119,8 @@ export function readAttributes(
 }
 
 /**
- * Calls `tell` with the number of each attribute and the offsets of its value. It creates no objects, because a dump
- * has many attributes and most of them are ignored.
+ * Calls `tell` with each attribute's type number and value offsets. Avoids allocations, because dumps contain
+ * many attributes and most are ignored.
  */
 function walkAttributes(buffer: Buffer, tell: (number: number, start: number, end: number) => void): void {
   let at = 0;
@@ -139,5 +136,5 @@ function walkAttributes(buffer: Buffer, tell: (number: number, start: number, en
   }
 }
 
-/** The type of the values of an {@link attributes} codec. */
+/** The value type of an {@link attributes} codec. */
 export type Attributes<C> = Value<C>;

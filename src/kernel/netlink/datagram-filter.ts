@@ -8,41 +8,32 @@ import {
 import { routesOnLinks } from "./rtnetlink/routes-on-links.ts";
 
 /**
- * Describes which datagrams a monitor reports. The monitor thread drops all others, so that a process that makes many
- * changes itself pays little for listening. The description is plain data, because it is sent to that thread.
+ * Specifies which datagrams a monitor reports. The monitor thread drops the rest, which keeps monitoring
+ * cheap for a process that makes many changes itself. Must be plain data, because it is sent to that thread.
  */
 export type MonitorFilter = GenerationsFilter | DisturbedLinksFilter;
 
-/**
- * Filters the datagrams of one monitored socket. A filter may hold datagrams back until it knows whether to report
- * them.
- */
+/** Filters a monitored socket's datagrams, buffering any that it can't decide on yet. */
 export interface DatagramFilter {
-  /**
-   * Takes the next datagram. Returns the datagrams to report now, in order. The memory of `datagram` is reused after
-   * the call.
-   */
+  /** Processes a datagram and returns any ready to report, in order. The caller reuses `datagram`. */
   pass(datagram: Buffer): readonly Uint8Array[];
-  /** Forgets everything that the filter held back or learned. Called after the kernel dropped messages. */
+  /** Discards all buffered datagrams and state. Called after the kernel drops messages. */
   reset(): void;
 }
 
-/** Creates the filter that a description stands for. */
+/** Instantiates a filter from its spec. */
 export function datagramFilter(filter: MonitorFilter): DatagramFilter {
   return filter.filter === "generations" ? new GenerationFilter(filter) : new DisturbedLinkFilter(filter);
 }
 
-/**
- * Returns a classic BPF program that drops datagrams in the kernel that the filter would never report; undefined when
- * there is none.
- */
+/** Returns a classic BPF program that drops irrelevant datagrams in the kernel, if the filter has one. */
 export function kernelFilterOf(filter: MonitorFilter | undefined): Uint8Array | undefined {
   return filter?.filter === "disturbed-links" ? routesOnLinks([filter.protocol]) : undefined;
 }
 
 /**
- * Returns the dump that a filter needs as its initial state; undefined when it needs none. The monitor requests the
- * dump when it opens and after each overrun. The filter receives the answers like other messages.
+ * Returns the dump request that initializes a filter's state, if it needs one. The monitor sends it on open
+ * and after each overrun, and the replies pass through the filter like any other message.
  */
 export function queryOf(filter: MonitorFilter | undefined): NetlinkRequest | undefined {
   return filter?.filter === "disturbed-links" ? disturbedLinksQuery : undefined;

@@ -9,14 +9,14 @@ import {
   refusal,
 } from "./message.ts";
 
-/** Collects the answers to one dump request. */
+/** Collects the replies to a dump request. */
 export class Dump<T> {
   readonly #request: NetlinkRequest;
   readonly #decode: (message: NetlinkMessage) => T | undefined;
   readonly #results: T[] = [];
   #failure: { readonly error: unknown } | undefined;
   ended = false;
-  /** False when the kernel's data changed during the dump or messages were lost. The dump must then be repeated. */
+  /** False if the kernel state changed mid-dump or messages were lost, so the dump must be retried. */
   consistent = true;
 
   constructor(request: NetlinkRequest, decode: (message: NetlinkMessage) => T | undefined) {
@@ -43,8 +43,8 @@ export class Dump<T> {
   }
 
   /**
-   * Returns the decoded messages; undefined when the dump is inconsistent. Throws KernelError when the kernel refused
-   * the dump, and any error of `decode`.
+   * Returns the decoded messages, or undefined if the dump was inconsistent. Throws KernelError if the kernel
+   * rejected the dump, and rethrows any error from `decode`.
    */
   outcome(): T[] | undefined {
     if (this.#failure !== undefined) throw this.#failure.error;

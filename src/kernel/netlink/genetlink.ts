@@ -3,21 +3,18 @@ import type { NetlinkMessage, NetlinkRequest } from "./message.ts";
 import type { NetlinkSocket } from "./socket.ts";
 import { padding, struct, text, u8, u16, u32 } from "./wire.ts";
 
-/** struct genlmsghdr of include/uapi/linux/genetlink.h, the header of every generic netlink message. */
+/** struct genlmsghdr (include/uapi/linux/genetlink.h), the header of every generic netlink message. */
 export const genlmsghdr = struct({ command: u8, version: u8, reserved: padding(2) });
 
-/** GENL_ID_CTRL of include/uapi/linux/genetlink.h: the message type of the family that describes all other families. */
+/** GENL_ID_CTRL (include/uapi/linux/genetlink.h): the control family, used to look up other families. */
 const controlFamily = 0x10;
 const CTRL_CMD_NEWFAMILY = 1;
 const CTRL_CMD_GETFAMILY = 3;
 
-/** CTRL_ATTR_* of include/uapi/linux/genetlink.h. */
+/** CTRL_ATTR_* from include/uapi/linux/genetlink.h. */
 const controlAttributes = attributes({ id: attribute(1, u16), name: attribute(2, text) });
 
-/**
- * Builds the CTRL_CMD_GETFAMILY request for the message type of a generic netlink family. Fails with ENOENT when the
- * family does not exist.
- */
+/** Builds a CTRL_CMD_GETFAMILY request, which fails with ENOENT if the family doesn't exist. */
 export function getFamily(name: string): NetlinkRequest {
   return {
     type: controlFamily,
@@ -32,8 +29,8 @@ export function getFamily(name: string): NetlinkRequest {
 }
 
 /**
- * Returns the message type of a generic netlink family, such as `nl80211`. The kernel loads the family's module if
- * necessary. Returns undefined when the kernel does not have the family. Throws KernelError.
+ * Resolves a generic netlink family name, such as `nl80211`, to its message type. The kernel loads the module
+ * if needed. Returns undefined if the family is unavailable. Throws KernelError.
  */
 export function familyId(socket: NetlinkSocket, name: string): number | undefined {
   return socket.get(getFamily(name), decodeFamily, ["ENOENT"]);
@@ -44,32 +41,29 @@ function decodeFamily({ type, payload }: NetlinkMessage): number | undefined {
   return controlAttributes.read(payload.subarray(genlmsghdr.size)).id;
 }
 
-/** Constants of include/uapi/linux/nl80211.h. */
+/** Constants from include/uapi/linux/nl80211.h. */
 const NL80211_CMD_GET_INTERFACE = 5;
 const NL80211_CMD_NEW_INTERFACE = 7;
 const NL80211_IFTYPE_STATION = 2;
 const NL80211_IFTYPE_AP = 3;
 
-/** NL80211_ATTR_* of include/uapi/linux/nl80211.h. */
+/** NL80211_ATTR_* from include/uapi/linux/nl80211.h. */
 const interfaceAttributes = attributes({
   index: attribute(3, u32),
   type: attribute(5, u32),
   fourAddress: attribute(83, u8),
 });
 
-/** Describes a wireless interface. */
 export interface WirelessInterface {
-  /** `station`: a client of an access point. `access point`: the access point itself. */
+  /** Operating mode. A `station` is a client of an access point. */
   readonly role: "station" | "access point" | "other";
-  /**
-   * Whether frames carry four addresses (4addr, WDS). Without them, a station cannot forward frames for other hosts.
-   */
+  /** Whether 4addr (WDS) mode is on. Without it, a station can't forward frames for other hosts. */
   readonly fourAddress: boolean;
 }
 
 /**
- * Returns the wireless interface with link index `index` in the socket's namespace. Returns undefined for any other
- * link, and on a kernel without nl80211. `socket` must be a generic netlink socket. Throws KernelError.
+ * Looks up a wireless interface by link index. Returns undefined if the link isn't wireless or the kernel has
+ * no nl80211. `socket` must be a generic netlink socket. Throws KernelError.
  */
 export function wirelessInterface(socket: NetlinkSocket, index: number): WirelessInterface | undefined {
   const type = familyId(socket, "nl80211");

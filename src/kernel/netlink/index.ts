@@ -1,6 +1,6 @@
 /**
- * Netlink for Node.js: request sockets, monitors for the kernel's notifications, and the message families built on
- * them. Message layouts are declared as data. This module does not depend on weft's networks.
+ * Netlink for Node.js: request sockets, kernel notification monitors, and the protocol families built on
+ * them. Message layouts are declarative. This module is independent of weft's network model.
  */
 export {
   createNetns,

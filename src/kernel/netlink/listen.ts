@@ -3,7 +3,7 @@ import * as sys from "../syscalls.ts";
 import { encode, padding, struct, u16, u32 } from "./wire.ts";
 
 const SOL_NETLINK = 270;
-/** Socket option of include/uapi/linux/netlink.h. */
+/** Socket option from include/uapi/linux/netlink.h. */
 const NETLINK_ADD_MEMBERSHIP = 1;
 
 /** struct sockaddr_nl: family, padding, port (0: the kernel), groups. */
@@ -11,17 +11,16 @@ const sockaddrNl = struct({ family: u16, pad: padding(2), port: u32, groups: u32
 const kernelAddress = encode(sockaddrNl, { family: sys.AF_NETLINK, port: 0, groups: 0 });
 
 /**
- * Connects a netlink socket to the kernel and gives it a port of its own. The socket then refuses messages from other
- * processes: a container with CAP_NET_ADMIN could forge answers otherwise. Throws KernelError.
+ * Connects a netlink socket to the kernel, which also assigns it a port ID. A connected socket rejects
+ * messages from other processes, so a container with CAP_NET_ADMIN can't forge replies. Throws KernelError.
  */
 export function connectToKernel(fd: number): void {
   sys.connect(fd, kernelAddress, "netlink");
 }
 
 /**
- * Opens a socket of netlink family `family` in the calling thread's network namespace and joins the multicast groups
- * `groups`. The kernel drops messages that the classic BPF program `filter` does not accept. Returns the descriptor.
- * Throws KernelError.
+ * Opens a netlink socket in the calling thread's network namespace, joins the given multicast groups, and
+ * returns its descriptor. `filter` is an optional classic BPF socket filter. Throws KernelError.
  */
 export function openListener(
   family: number,
@@ -32,7 +31,7 @@ export function openListener(
   const fd = sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, family);
   try {
     sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_RCVBUFFORCE, receiveBufferBytes);
-    // An unbound socket has port 0, like the kernel itself, and receives none of the kernel's multicast messages.
+    // An unbound socket shares port ID 0 with the kernel, so it wouldn't receive kernel multicasts.
     connectToKernel(fd);
     if (filter !== undefined) sys.attachFilter(fd, filter);
     for (const group of groups) sys.setsockopt(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group);
@@ -43,10 +42,7 @@ export function openListener(
   }
 }
 
-/**
- * Discards everything that waits in a socket. After an overrun the kernel drops all new messages until the queue has
- * been empty once, and it does not report these losses.
- */
+/** Empties a socket's queue. After an overrun, the kernel silently drops messages until it is drained. */
 export function discardAll(fd: number): void {
   const scratch = Buffer.alloc(1); // recv() also drops the rest of each datagram
   for (;;) {

@@ -1,4 +1,4 @@
-// Lists the sockets that wait for clients and those with a connection, by sock_diag(7).
+// Lists listening and connected sockets using sock_diag(7).
 
 import { addressFromBytes, type IpAddress, protocolNumbers } from "../../core/index.ts";
 import { inNetnsAt } from "../netns.ts";
@@ -10,11 +10,11 @@ import { bool8, bytes, padding, struct, u8, u16be, u32 } from "./wire.ts";
 
 const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;
-/** The state of a waiting socket: TCP_LISTEN, and TCP_CLOSE for a UDP socket without a peer (include/net/tcp_states.h). */
+/** Listening socket states: TCP_LISTEN, or TCP_CLOSE for unconnected UDP (include/net/tcp_states.h). */
 const waitingState = { tcp: 10, udp: 7 } as const;
 const TCP_ESTABLISHED = 1;
 
-/** struct inet_diag_req_v2 and struct inet_diag_msg of include/uapi/linux/inet_diag.h. */
+/** struct inet_diag_req_v2 and struct inet_diag_msg from include/uapi/linux/inet_diag.h. */
 const query = struct({
   family: u8,
   protocol: u8,
@@ -38,22 +38,23 @@ const answer = struct({
 /** INET_DIAG_SKV6ONLY. */
 const answerAttributes = attributes({ isIpv6Only: attribute(11, bool8) });
 
-/** A socket that waits for clients. */
+/** A listening TCP socket or an unconnected UDP socket. */
 export interface Listener {
-  /** 0.0.0.0 or :: for all addresses. A socket for :: takes IPv4 too, unless `isIpv6Only` is set. */
+  /** 0.0.0.0 or :: for a wildcard bind. A :: socket also accepts IPv4 unless `isIpv6Only` is set. */
   readonly address: IpAddress;
   readonly port: number;
   readonly isIpv6Only: boolean;
-  /** Set for a TCP socket that ignores new clients, because its program has not accepted the earlier ones. */
+  /** True if the TCP accept queue is full, so new connections are being dropped. */
   readonly isFull: boolean;
 }
 
-/** A container can open any number of sockets. These are the most sockets read for each family, and the most ports asked for singly. */
+/** Containers can open any number of sockets, so cap the sockets read per family and the ports queried. */
 const most = { listeners: 200, connections: 20_000, ports: 8 } as const;
 
 /**
- * Returns the listeners in the namespace at `netnsPath`. If there are very many, it returns those on `ports` and some others, or
- * undefined if these are too many ports. Throws KernelError.
+ * Returns the listening sockets in the namespace at `netnsPath`. If there are too many, returns a partial
+ * list that includes those on `ports`, or undefined if there are also too many ports to query individually.
+ * Throws KernelError.
  */
 export function listListeners(
   netnsPath: string,
@@ -66,7 +67,7 @@ export function listListeners(
   return [...[...new Set(ports)].flatMap((port) => listenersOn(netnsPath, protocol, port)), ...some];
 }
 
-/** The port 0 means all. */
+/** Port 0 matches all ports. */
 function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number): readonly Listener[] {
   const selection = { protocol, states: 1 << waitingState[protocol], port: wanted };
   return listSockets(netnsPath, selection, most.listeners, ({ payload }): Listener => {
@@ -81,20 +82,23 @@ function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number)
   });
 }
 
-/** A TCP socket with an open connection. */
+/** An established TCP socket. */
 export interface ConnectedSocket {
   readonly address: IpAddress;
   readonly port: number;
   readonly peer: IpAddress;
   readonly peerPort: number;
-  /** The kernel does not remember which end has connected. So this is set if a socket listens on its port, or if only the peer's port is a client's. */
+  /**
+   * A heuristic, since the kernel doesn't record which side connected. True if there is a listener on the
+   * local port, or if only the peer's port is ephemeral.
+   */
   readonly isServer: boolean;
 }
 
-/** Linux gives clients the ports from this one on (ip_local_port_range in ip(7)). */
+/** Start of Linux's default ephemeral port range (ip_local_port_range in ip(7)). */
 const firstClientPort = 32_768;
 
-/** Returns the open TCP connections in the namespace at `netnsPath`, or the first of very many. Throws KernelError. */
+/** Returns a namespace's established TCP connections, up to a fixed limit. Throws KernelError. */
 export function listConnectedSockets(netnsPath: string): readonly ConnectedSocket[] {
   const selection = {
     protocol: "tcp",
@@ -115,12 +119,12 @@ export function listConnectedSockets(netnsPath: string): readonly ConnectedSocke
 }
 
 function addressOf(family: number, bytes: Uint8Array): IpAddress {
-  // Java binds an IPv4 address to a socket for IPv6, as ::ffff:127.0.0.1.
+  // Java binds IPv4 addresses on IPv6 sockets, using the mapped form ::ffff:127.0.0.1.
   const isMapped = Buffer.from(bytes).toString("hex").startsWith("00000000000000000000ffff");
   return addressFromBytes(family === sys.AF_INET ? bytes.subarray(0, 4) : bytes.subarray(isMapped ? 12 : 0));
 }
 
-/** Returns at most `limit` sockets of each family. `states` has a bit for each state. */
+/** Returns up to `limit` sockets per address family. `states` is a bitmask of socket states. */
 function listSockets<T>(
   netnsPath: string,
   {

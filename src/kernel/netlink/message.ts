@@ -14,7 +14,7 @@ import {
   type Writer,
 } from "./wire.ts";
 
-/** Message flags and types of include/uapi/linux/netlink.h. */
+/** Message flags and types from include/uapi/linux/netlink.h. */
 export const NLM_F_REQUEST = 0x1;
 export const NLM_F_MULTI = 0x2;
 export const NLM_F_ACK = 0x4;
@@ -29,7 +29,7 @@ export const NLMSG_DONE = 3;
 const NLM_F_CAPPED = 0x100;
 const NLM_F_ACK_TLVS = 0x200;
 
-/** Size of struct nlmsghdr, bytes. */
+/** Size of struct nlmsghdr in bytes. */
 export const headerSize = 16;
 
 /** A message to send to the kernel. */
@@ -53,14 +53,14 @@ export interface NetlinkMessage {
   readonly payload: Buffer;
 }
 
-/** Writes one message with its header. `flags` are added to those of the request. */
+/** Writes a message and its header. `flags` is ORed with the request's flags. */
 export function writeMessage(writer: Writer, request: NetlinkRequest, flags: number, sequence: number): void {
   const start = writer.length;
   writer.u32(0);
   writer.u16(request.type);
   writer.u16(request.flags | flags);
   writer.u32(sequence);
-  writer.u32(0); // port id: the kernel uses the sending socket's
+  writer.u32(0); // port ID: the kernel uses the sender's
   request.body(writer);
   writer.setU32(start, writer.length - start);
   writer.align();
@@ -86,32 +86,32 @@ export function* readMessages(datagram: Buffer): Generator<NetlinkMessage> {
   }
 }
 
-/** The content of an NLMSG_ERROR message. The kernel also sends this message to report success. */
+/** A decoded NLMSG_ERROR message, which the kernel also uses to acknowledge success. */
 export interface Acknowledgement {
   /** Positive errno, 0 for success. */
   readonly errno: number;
-  /** The kernel's error text. */
+  /** The kernel's extended error message. */
   readonly words?: string | undefined;
-  /** Offset of the faulty attribute in the request, in bytes from the start of the request's header. */
+  /** Byte offset of the invalid attribute, relative to the start of the request header. */
   readonly offset?: number | undefined;
 }
 
-/** NLMSGERR_ATTR_* of include/uapi/linux/netlink.h. */
+/** NLMSGERR_ATTR_* from include/uapi/linux/netlink.h. */
 const extendedAck = attributes({ words: attribute(1, text), offset: attribute(2, u32) });
 
-/** Reads struct nlmsgerr and the extended acknowledgement after it. */
+/** Parses struct nlmsgerr and the extended ACK attributes that follow it. */
 export function readAcknowledgement(message: NetlinkMessage): Acknowledgement {
   const errno = -i32.read(message.payload);
   if ((message.flags & NLM_F_ACK_TLVS) === 0) return { errno };
-  // After the errno the kernel repeats the request's header. It also repeats the body, unless NLM_F_CAPPED is set.
+  // The errno is followed by a copy of the request header, plus the body unless NLM_F_CAPPED is set.
   const requestLength = readU32(message.payload, 4);
   const echoed = (message.flags & NLM_F_CAPPED) !== 0 ? headerSize : (requestLength + 3) & ~3;
   return { errno, ...extendedAck.read(message.payload.subarray(4 + echoed)) };
 }
 
 /**
- * Reads the NLMSG_DONE message that ends a dump. It carries the errno of a dump that failed midway. Unlike NLMSG_ERROR,
- * it does not repeat the request.
+ * Parses the NLMSG_DONE message that ends a dump, which carries an errno if the dump failed partway. Unlike
+ * NLMSG_ERROR, it doesn't echo the request.
  */
 export function readDumpEnd(message: NetlinkMessage): Acknowledgement {
   if (message.payload.length < 4) return { errno: 0 };
@@ -120,22 +120,20 @@ export function readDumpEnd(message: NetlinkMessage): Acknowledgement {
   return { errno, ...extendedAck.read(message.payload.subarray(4)) };
 }
 
-/** Returns the error of a refused request; undefined when the kernel accepted it. */
+/** Converts an ACK to a KernelError, or returns undefined if the request succeeded. */
 export function refusal(request: NetlinkRequest, ack: Acknowledgement): KernelError | undefined {
   if (ack.errno === 0) return undefined;
   return new KernelError({ call: request.call, object: request.object, ...ack });
 }
 
 /**
- * struct nfgenmsg of include/uapi/linux/netfilter/nfnetlink.h, the header of every nfnetlink message. In the messages
- * that begin and end a batch, `resource` is the subsystem. In all others it holds the low bits of the generation.
+ * struct nfgenmsg (include/uapi/linux/netfilter/nfnetlink.h), the header of every nfnetlink message.
+ * `resource` is the subsystem ID in batch begin and end messages, and the low bits of the generation ID
+ * otherwise.
  */
 const nfgenmsg = struct({ family: u8, version: u8, resource: u16be });
 
-/**
- * Returns a function that writes a request's body: struct nfgenmsg with `family` (NFPROTO_* or AF_*), then the
- * attributes.
- */
+/** Returns a body writer that emits struct nfgenmsg and the attributes. `family` is NFPROTO_* or AF_*. */
 export function withNfgenmsg<T>(family: number, resource: number, codec: Codec<T>, value: T) {
   return (writer: Parameters<Codec<T>["write"]>[0]) => {
     nfgenmsg.write(writer, { family, version: 0, resource });

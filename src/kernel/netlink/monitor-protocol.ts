@@ -1,8 +1,6 @@
 import type { MonitorFilter } from "./datagram-filter.ts";
 
-/**
- * A command from the main thread to the monitor thread. A byte in the wake-up pipe makes the thread read its commands.
- */
+/** A command from the main thread to the monitor thread, which reads it when woken through the pipe. */
 export type MonitorCommand =
   | {
       readonly kind: "add";
@@ -11,16 +9,16 @@ export type MonitorCommand =
       readonly inFlight: SharedArrayBuffer;
       readonly filter: MonitorFilter | undefined;
     }
-  /** Answered by `removed`. The main thread may then close the descriptor. */
+  /** Acknowledged with `removed`, after which the main thread may close the descriptor. */
   | { readonly kind: "remove"; readonly id: number }
   | { readonly kind: "pause"; readonly id: number; readonly token: number }
   | { readonly kind: "resume"; readonly id: number }
-  /** Answered by `flushed`, after everything that waited in the socket has been reported. */
+  /** Acknowledged with `flushed` once everything queued on the socket has been reported. */
   | { readonly kind: "flush"; readonly id: number; readonly token: number };
 
 /** A report from the monitor thread to the main thread. */
 export type MonitorReport =
-  /** Datagrams in the order of their arrival. `overrun`: the kernel dropped messages after the last datagram. */
+  /** Datagrams in arrival order. `overrun` means the kernel dropped messages after the last one. */
   | {
       readonly kind: "batch";
       readonly id: number;
@@ -29,20 +27,16 @@ export type MonitorReport =
     }
   | { readonly kind: "removed"; readonly id: number }
   | { readonly kind: "paused" | "flushed"; readonly id: number; readonly token: number }
-  /** Receiving failed permanently. The thread no longer reads the socket. */
+  /** A fatal receive error. The thread has stopped reading the socket. */
   | { readonly kind: "failed"; readonly id: number; readonly error: string };
 
-/** Byte in the wake-up pipe that makes the monitor thread read its commands. */
+/** Written to the wake-up pipe to make the monitor thread process its commands. */
 export const wakeByte = 1;
-/**
- * Byte in the wake-up pipe that ends the monitor thread at once. It needs no command, so that it works while the
- * process exits.
- */
+/** Written to the wake-up pipe to stop the thread. Unlike a command, this works during process exit. */
 export const stopByte = 2;
 
 /**
- * Maximum number of bytes that the monitor thread has reported for one socket and that the main thread has not handled
- * yet. Above this limit the thread stops reading the socket. A busy main thread then causes an overrun instead of
- * unlimited memory use.
+ * Maximum bytes per socket that have been sent to the main thread but not yet processed. The monitor thread
+ * stops reading at this limit, so a busy main thread causes an overrun rather than unbounded memory growth.
  */
 export const inFlightLimit = 8 * 1024 * 1024;

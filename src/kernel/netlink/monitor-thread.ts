@@ -10,8 +10,9 @@ export type ReportListener = (report: MonitorReport) => void;
 const workerFile = new URL("./monitor-worker.js", import.meta.url);
 
 /**
- * The thread that waits for all monitored sockets of this process. It starts with the first socket and ends with the
- * last. It keeps the process alive while {@link MonitorThread.hold} is in effect.
+ * The worker thread that polls all monitored sockets in this process. It starts when the first socket is
+ * added and exits when the last is removed. It only keeps the process alive while held (see
+ * {@link MonitorThread.hold}).
  */
 class MonitorThread {
   readonly #worker: Worker;
@@ -21,16 +22,16 @@ class MonitorThread {
   readonly #stop = () => this.#signal(stopByte);
 
   constructor() {
-    // The worker must not inherit options of the process such as --input-type.
+    // The worker must not inherit Node flags such as --input-type.
     this.#worker = new Worker(workerFile, { workerData: { wakeFd: this.#wake.read }, execArgv: [] });
     this.#worker.on("message", (report: MonitorReport) => this.#listeners.get(report.id)?.(report));
     this.#worker.once("exit", () => this.#ended());
     this.#worker.unref();
-    // process.exit() waits for this thread but does not interrupt its system call. So the thread must be told to end.
+    // process.exit() joins the thread without interrupting its system call, so stop it explicitly.
     process.once("exit", this.#stop);
   }
 
-  /** Keeps the process alive until {@link release} has been called as often as this method. */
+  /** Keeps the process alive until the matching {@link release} call. Reference-counted. */
   hold(): void {
     if (this.#holders++ === 0) this.#worker.ref();
   }
@@ -57,12 +58,12 @@ class MonitorThread {
     this.wake();
   }
 
-  /** Makes the thread read its commands and its byte counters again. */
+  /** Wakes the thread to process commands and recheck its in-flight byte counts. */
   wake(): void {
     this.#signal(wakeByte);
   }
 
-  /** Ends the thread. Resolves when it has exited. */
+  /** Stops the thread. Resolves once it has exited. */
   async stop(): Promise<void> {
     const exited = new Promise<void>((resolve) => this.#worker.once("exit", () => resolve()));
     this.hold();
@@ -78,7 +79,7 @@ class MonitorThread {
     process.removeListener("exit", this.#stop);
     sys.close(this.#wake.read);
     sys.close(this.#wake.write);
-    // Callers that wait for an answer must learn that none will come.
+    // Fail any callers that are still waiting for a reply.
     for (const [id, listener] of this.#listeners)
       listener({ kind: "failed", id, error: "the monitor thread ended" });
   }
@@ -86,17 +87,17 @@ class MonitorThread {
 
 let current: MonitorThread | undefined;
 
-/** Returns the monitor thread of this process. Starts the thread if necessary. */
+/** Returns the process-wide monitor thread, starting it if necessary. */
 export function monitorThread(): MonitorThread {
   current ??= new MonitorThread();
   return current;
 }
 
-/** Removes a socket from the thread. Ends the thread after the last socket, and resolves when it has exited. */
+/** Removes a socket from the thread. If it was the last one, stops the thread and waits for it to exit. */
 export async function leaveMonitorThread(thread: MonitorThread, id: number): Promise<void> {
   thread.remove(id);
   if (thread.size > 0) return;
-  // A monitor that opens from now on starts a new thread.
+  // Monitors opened after this point get a new thread.
   if (current === thread) current = undefined;
   await thread.stop();
 }

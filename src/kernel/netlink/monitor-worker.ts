@@ -7,34 +7,29 @@ import { type DatagramFilter, datagramFilter } from "./datagram-filter.ts";
 import { inFlightLimit, type MonitorCommand, type MonitorReport, stopByte } from "./monitor-protocol.ts";
 
 /**
- * Entry point of the monitor thread, which waits for all monitored sockets of a process. The thread waits in poll(2)
- * and never returns to its event loop.
+ * Entry point of the monitor thread. It blocks in poll(2) on all monitored sockets and never returns to its
+ * event loop.
  */
 
-/**
- * Maximum number of datagrams per report. Further datagrams go into the next report, so that the sockets take turns.
- */
+/** Maximum number of datagrams per report, so that a busy socket can't starve the others. */
 const batchSize = 256;
 /**
- * Pause after reading a socket that has a filter, ms. Waking up for each datagram costs more than handling it. New
- * datagrams wait in the kernel during the pause.
+ * Delay between reads of a filtered socket, which lets datagrams accumulate in the kernel. Waking up for each
+ * datagram would cost more than processing it.
  */
 const restMs = 20;
 
 interface Watched {
   readonly id: number;
   readonly fd: number;
-  /**
-   * Number of bytes reported and not yet handled. Shared with the main thread, which subtracts the bytes that it has
-   * handled.
-   */
+  /** Bytes reported but not yet processed. Shared with the main thread, which decrements it. */
   readonly inFlight: Int32Array;
-  /** Selects the datagrams to report; all when absent. */
+  /** Selects the datagrams to report. If undefined, all are reported. */
   readonly filter: DatagramFilter | undefined;
   paused: boolean;
-  /** Earliest time of the next read, by performance.now(). */
+  /** Earliest time of the next read, as a performance.now() value. */
   restsUntil: number;
-  /** The kernel dropped messages, and this has not been reported yet. */
+  /** Whether the kernel dropped messages and the overrun has yet to be reported. */
   overrun: boolean;
   failed: boolean;
 }
@@ -50,18 +45,18 @@ function post(report: MonitorReport): void {
   port?.postMessage(report);
 }
 
-/** Reads one batch. After an overrun it reads until the socket is empty, because an overrun is reported only then. */
+/** Reads one batch. After an overrun, reads until the socket is empty so that it can be reported. */
 function read(socket: Watched): void {
   while (drain(socket) && socket.overrun);
 }
 
-/** Reads and reports at most one batch of datagrams. Returns false when no more datagrams wait. */
+/** Reads and reports up to one batch of datagrams. Returns false once the socket is empty. */
 function drain(socket: Watched): boolean {
   const datagrams: Uint8Array[] = [];
   let more = true;
   while (more && datagrams.length < batchSize) more = receive(socket, datagrams);
-  // After an overrun the kernel drops all messages until the queue is empty. Only a dump that starts after this moment
-  // shows every lost change, so the overrun is reported now.
+  // After an overrun, the kernel keeps dropping messages until the queue is empty. Delay the report until
+  // then, so that the dump it triggers covers every lost change.
   const overrun = socket.overrun && !more;
   if (overrun) {
     socket.overrun = false;
@@ -96,7 +91,7 @@ function receive(socket: Watched, datagrams: Uint8Array[]): boolean {
   }
 }
 
-/** Returns the datagrams to report after one of `length` bytes arrived in the buffer. */
+/** Runs the `length`-byte datagram in the buffer through the filter and returns what to report. */
 function passed({ filter }: Watched, length: number): readonly Uint8Array[] {
   if (filter !== undefined) return filter.pass(buffer.subarray(0, length));
   return [Uint8Array.prototype.slice.call(buffer, 0, length)];
@@ -129,7 +124,7 @@ function obey(command: MonitorCommand): void {
   }
 }
 
-/** Empties the wake-up pipe and executes the waiting commands. Returns false when the thread must end. */
+/** Drains the wake-up pipe and runs pending commands. Returns false if the thread should exit. */
 function wake(): boolean {
   const length = readSync(wakeFd, wakeBytes);
   if (length === 0 || wakeBytes.subarray(0, length).includes(stopByte)) return false;
@@ -154,7 +149,7 @@ function run(): void {
     const timeoutMs = rests.length === 0 ? -1 : Math.ceil(Math.min(...rests));
     const ready = new Set(sys.pollReadable([wakeFd, ...sockets.map((one) => one.fd)], timeoutMs));
     if (ready.has(wakeFd) && !wake()) return;
-    // A command may have removed a socket just now, and its descriptor may already belong to another socket.
+    // A command may have just removed a socket, and its descriptor may already have been reused.
     for (const socket of sockets) {
       if (!ready.has(socket.fd) || watched.get(socket.id) !== socket || !isReadable(socket)) continue;
       read(socket);

@@ -8,21 +8,16 @@ import { inFlightLimit, type MonitorReport } from "./monitor-protocol.ts";
 import { leaveMonitorThread, type MonitorThread, monitorThread } from "./monitor-thread.ts";
 import { Writer } from "./wire.ts";
 
-/** Options of {@link NetlinkMonitor.open}. */
 export interface MonitorOptions {
-  /**
-   * Network namespace to listen in; the calling thread's when absent. The descriptor is needed only during the call.
-   */
+  /** Namespace to listen in (default: the calling thread's). Only needs to stay open during the call. */
   readonly netnsFd?: number | undefined;
   /** Netlink family, such as NETLINK_ROUTE. */
   readonly family: number;
   /** Multicast groups, such as RTNLGRP_LINK. */
   readonly groups: readonly number[];
-  /**
-   * Size of the kernel's receive buffer, bytes; 1 MiB when absent. The kernel doubles it to cover its own bookkeeping.
-   */
+  /** Socket receive buffer size (default: 1 MiB). The kernel doubles it to allow for bookkeeping. */
   readonly receiveBufferBytes?: number | undefined;
-  /** Selects the messages to report; all when absent. */
+  /** Selects the messages to report. By default, all are reported. */
   readonly filter?: MonitorFilter | undefined;
   /**
    * When true, the open monitor does not keep the process alive. A pending {@link NetlinkMonitor.flush} or
@@ -31,17 +26,17 @@ export interface MonitorOptions {
   readonly background?: boolean | undefined;
 }
 
-/** An event of a monitor. The listener may keep the payloads of messages. */
+/** A monitor event. Listeners may retain message payloads. */
 export type MonitorEvent =
   | { readonly kind: "message"; readonly message: NetlinkMessage }
-  /** The kernel dropped messages before this event. Tables that are kept up to date by messages must be read again. */
+  /** The kernel dropped messages, so any state built from notifications must be reloaded. */
   | { readonly kind: "overrun" }
   /** The monitor failed. No more events follow. */
   | { readonly kind: "failed"; readonly error: WeftError };
 
 const defaultReceiveBufferBytes = 1024 * 1024;
 
-/** A caller that waits for an answer of the monitor thread. */
+/** A caller waiting for a reply from the monitor thread. */
 interface PendingReply {
   readonly resolve: () => void;
   readonly reject: (error: WeftError) => void;
@@ -50,9 +45,9 @@ interface PendingReply {
 let lastId = 0;
 
 /**
- * Reports the kernel's notifications about changes. One thread waits for all monitors of the process. Events arrive in
- * order and in batches, on the thread that opened the monitor. An open monitor keeps the process alive, unless it was
- * opened with `background`.
+ * Delivers kernel change notifications. A single worker thread polls for all monitors in the process, and
+ * events are delivered in order, in batches, on the thread that opened the monitor. An open monitor keeps the
+ * process alive unless `background` is set.
  */
 export class NetlinkMonitor {
   readonly #id = ++lastId;
@@ -79,7 +74,7 @@ export class NetlinkMonitor {
     this.#thread.command({ kind: "add", id: this.#id, fd, inFlight: this.#inFlight.buffer, filter });
   }
 
-  /** Starts to listen. From now on every message is either delivered or reported as lost. Throws KernelError. */
+  /** Starts listening. Every later message is either delivered or reported as lost. Throws KernelError. */
   static open(options: MonitorOptions): NetlinkMonitor {
     const { family, groups, netnsFd, receiveBufferBytes = defaultReceiveBufferBytes, filter } = options;
     const open = () => openListener(family, groups, receiveBufferBytes, kernelFilterOf(filter));
@@ -97,25 +92,22 @@ export class NetlinkMonitor {
     return this.#events.subscribe(listener);
   }
 
-  /**
-   * Resolves when the listeners have received all messages that the kernel has sent up to now. Rejects when the monitor
-   * failed.
-   */
+  /** Resolves once listeners have received all messages sent so far. Rejects if the monitor has failed. */
   flush(): Promise<void> {
     return this.#ask("flush");
   }
 
-  /** Stops reading. The kernel keeps new messages while its buffer has room. Resolves when no more events will come. */
+  /** Pauses reading and resolves once delivery stops. Messages queue up until the socket buffer is full. */
   pause(): Promise<void> {
     return this.#ask("pause");
   }
 
-  /** Continues to read after {@link pause}. */
+  /** Resumes reading after {@link pause}. */
   resume(): void {
     if (this.#closing === undefined) this.#thread.command({ kind: "resume", id: this.#id });
   }
 
-  /** Stops listening and closes the socket. Listeners are not called any more. */
+  /** Stops listening and closes the socket. No further events are delivered. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -152,10 +144,7 @@ export class NetlinkMonitor {
     }
   }
 
-  /**
-   * Requests the dump that the filter needs. The answers arrive on the monitored socket, where the monitor thread reads
-   * them.
-   */
+  /** Requests the filter's initial dump. The monitor thread reads the replies from the same socket. */
   #query(): void {
     const query = queryOf(this.#filter);
     if (query === undefined) return;
@@ -164,7 +153,7 @@ export class NetlinkMonitor {
     sys.send(this.#fd, writer.finish(), query.call, query.object);
   }
 
-  /** Requests the filter's dump again after an overrun, because the filter has forgotten its state. */
+  /** Repeats the filter's dump after an overrun, which resets the filter's state. */
   #queryAgain(): void {
     try {
       this.#query();

@@ -3,12 +3,12 @@ import * as sys from "../syscalls.ts";
 import { discardAll, openListener } from "./listen.ts";
 import { type NetlinkMessage, readMessages } from "./message.ts";
 
-/** Size of the kernel's receive buffer, bytes. It must hold all messages between two calls of drain(). */
+/** Socket receive buffer size. Must fit all messages that arrive between drain() calls. */
 const receiveBufferBytes = 8 * 1024 * 1024;
 
 /**
- * Collects the kernel's notifications until the next call of {@link MulticastSocket.drain}. It needs no thread and
- * never blocks. To be notified at once, use NetlinkMonitor.
+ * Buffers kernel notifications until {@link MulticastSocket.drain} is called. It needs no thread and never
+ * blocks. Use NetlinkMonitor to be notified immediately.
  */
 export class MulticastSocket {
   readonly #fd: number;
@@ -19,17 +19,17 @@ export class MulticastSocket {
   }
 
   /**
-   * Opens a socket of netlink family `family` in the calling thread's network namespace and joins `groups` (RTNLGRP_*).
-   * The kernel drops messages that the classic BPF program `filter` does not accept. Throws KernelError.
+   * Opens a netlink socket in the calling thread's network namespace and joins `groups` (RTNLGRP_*). `filter`
+   * is an optional classic BPF socket filter. Throws KernelError.
    */
   static open(family: number, groups: readonly number[], filter?: Uint8Array): MulticastSocket {
     return new MulticastSocket(openListener(family, groups, receiveBufferBytes, filter));
   }
 
   /**
-   * Yields all messages since the last call. A message is valid only until the next one is requested. Throws
-   * KernelError. ENOBUFS means that the kernel dropped messages: the caller must read its tables again. The messages
-   * that still waited are discarded.
+   * Yields all messages received since the last call. Each is valid only until the next is requested. Throws
+   * KernelError. ENOBUFS means the kernel dropped messages; the rest of the queue is then discarded and the
+   * caller must resync.
    */
   *drain(): Generator<NetlinkMessage> {
     for (;;) {

@@ -17,7 +17,7 @@ import {
 } from "./message.ts";
 import { Writer } from "./wire.ts";
 
-/** Netlink families, include/uapi/linux/netlink.h. */
+/** Netlink families from include/uapi/linux/netlink.h. */
 export const NETLINK_ROUTE = 0;
 export const NETLINK_XFRM = 6;
 export const NETLINK_NETFILTER = 12;
@@ -28,55 +28,43 @@ const NETLINK_CAP_ACK = 10;
 const NETLINK_EXT_ACK = 11;
 const NETLINK_GET_STRICT_CHK = 12;
 
-/**
- * Size of the buffer for received datagrams, bytes. The kernel sends dumps in datagrams of at most 32 KiB. A single
- * larger message has a datagram of its own size.
- */
+/** Read buffer size in bytes. Dump datagrams are at most 32 KiB, unless a single message is larger. */
 const receiveSize = 256 * 1024;
-/**
- * Size of the kernel's receive buffer, bytes. It holds the errors of a whole batch. Each error is short, because
- * NETLINK_CAP_ACK makes the kernel omit the request's body.
- */
+/** Socket receive buffer size. Fits the errors for a whole batch, which NETLINK_CAP_ACK keeps short. */
 const receiveBufferBytes = 4 * 1024 * 1024;
-/** Size of the kernel's send buffer, bytes. It holds a large nftables batch, which is a single datagram. */
+/** Socket send buffer size. Must fit a large nftables batch, which is sent as a single datagram. */
 const sendBufferBytes = 64 * 1024 * 1024;
-/**
- * Maximum time to wait for an answer, ms. The kernel handles a request while it is being sent, so the answer is ready
- * when the send returns. If none comes within this time, the answer was lost.
- */
+/** The kernel replies synchronously during the send, so hitting this timeout means the reply was lost. */
 const answerTimeoutMs = 5000;
-/** Maximum number of attempts at a dump. An attempt fails when the kernel's data changes during the dump. */
+/** Maximum attempts to get a consistent dump while the kernel state is changing. */
 const dumpAttempts = 50;
 
-// Error numbers of include/uapi/asm-generic/errno-base.h and errno.h.
+// Errno values from include/uapi/asm-generic/errno-base.h and errno.h.
 const EINTR = 4;
 const EMSGSIZE = 90;
 const ETIMEDOUT = 110;
 
-// All sockets of a thread share this buffer. Each message is decoded before the next receive.
+// Shared by all sockets on a thread, which is safe because messages are decoded before the next read.
 const receiveBuffer = Buffer.allocUnsafe(receiveSize);
 
 interface Exchange {
   readonly requests: readonly NetlinkRequest[];
-  /** Index of the request whose acknowledgement ends the exchange. */
+  /** Index of the request whose ACK ends the exchange. */
   readonly acknowledged: number;
-  /** The kernel carries out all requests or none, as in an nftables batch. */
+  /** Whether the requests are all-or-nothing, as in an nftables batch. */
   readonly atomic: boolean;
 }
 
-/** The outcome of one request: undefined when the kernel accepted it. */
+/** The result of one request: undefined on success. */
 export type RequestOutcome = KernelError | undefined;
 
-/**
- * A netlink socket for requests and dumps. It always belongs to the network namespace in which the thread opened it.
- * Requests on one socket run one after the other.
- */
+/** A netlink socket for sequential requests and dumps, bound to the namespace it was opened in. */
 export class NetlinkSocket {
   readonly #fd: number;
   readonly #writer = new Writer();
   #sequence = 0;
   #tail: Promise<unknown> = Promise.resolve();
-  /** Number of slow requests that wait or run. Any other receive would take their answers. */
+  /** Number of queued or running async requests. Any other read would steal their replies. */
   #slow = 0;
   #closed = false;
 
@@ -85,16 +73,15 @@ export class NetlinkSocket {
   }
 
   /**
-   * Takes over a descriptor that was opened elsewhere, for instance by another process. The descriptor must be a
-   * netlink socket with all options set; tests may use any datagram socket. `answerTimeout` is in ms. {@link close}
-   * closes the descriptor.
+   * Takes ownership of a descriptor opened elsewhere, such as in another process. It must be a fully
+   * configured netlink socket, although tests may pass any datagram socket. `answerTimeout` is in ms.
    */
   static adopt(fd: number, answerTimeout: number = answerTimeoutMs): NetlinkSocket {
     sys.setReceiveTimeout(fd, answerTimeout);
     return new NetlinkSocket(fd);
   }
 
-  /** Opens a socket of netlink family `family` in the calling thread's network namespace. Throws KernelError. */
+  /** Opens a netlink socket in the calling thread's network namespace. Throws KernelError. */
   static open(family: number): NetlinkSocket {
     const fd = sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, family);
     try {
@@ -112,30 +99,27 @@ export class NetlinkSocket {
   }
 
   /**
-   * Sends `requests` in one datagram and returns their outcomes in the same order. The kernel carries out the later
-   * requests even if it refuses an earlier one.
+   * Sends `requests` in one datagram and returns their results in order. The kernel keeps processing requests
+   * after one fails.
    *
-   * Throws KernelError only when sending or receiving fails: ENOBUFS when the receive buffer cannot hold all errors,
-   * ETIMEDOUT when no answer comes. Throws INTERNAL while a slow request uses this socket.
+   * Throws KernelError only for transport failures: ENOBUFS if the errors overflow the receive buffer, or
+   * ETIMEDOUT if there is no reply. Throws INTERNAL if an async request is in progress.
    */
   request(requests: readonly NetlinkRequest[]): RequestOutcome[] {
     return this.#exchange({ requests, acknowledged: requests.length - 1, atomic: false });
   }
 
   /**
-   * Sends an nfnetlink transaction. `requests` begins with NFNL_MSG_BATCH_BEGIN and ends with NFNL_MSG_BATCH_END. If
-   * the kernel refuses one request, it carries out none. If it refuses the commit, the error is the outcome of the
-   * first request. Throws like {@link request}.
+   * Sends an atomic nfnetlink transaction. `requests` must start with NFNL_MSG_BATCH_BEGIN and end with
+   * NFNL_MSG_BATCH_END. A failed commit is reported as the result of the first request. Throws the same
+   * errors as {@link request}.
    */
   batch(requests: readonly NetlinkRequest[]): RequestOutcome[] {
-    // Kernels before 6.10 do not acknowledge NFNL_MSG_BATCH_END. So the last request before it asks for the
-    // acknowledgement.
+    // Kernels before 6.10 don't ACK NFNL_MSG_BATCH_END, so request the ACK on the preceding message.
     return this.#exchange({ requests, acknowledged: requests.length - 2, atomic: true });
   }
 
-  /**
-   * Like {@link request}, but the kernel does its work on another thread. For requests during which the kernel sleeps.
-   */
+  /** Like {@link request}, but sends from another thread. Use it for requests that block in the kernel. */
   requestSlow(requests: readonly NetlinkRequest[]): Promise<RequestOutcome[]> {
     return this.#slowly(async () => {
       const [head] = requests;
@@ -147,16 +131,16 @@ export class NetlinkSocket {
     });
   }
 
-  /** Sends one request. Throws KernelError when the kernel refuses it. */
+  /** Sends one request. Throws KernelError if it fails. */
   execute(request: NetlinkRequest): void {
     const [outcome] = this.request([request]);
     if (outcome !== undefined) throw outcome;
   }
 
   /**
-   * Requests a dump and returns the results of `decode` that are not undefined. Repeats the dump when the kernel marks
-   * it as inconsistent (NLM_F_DUMP_INTR), when the receive buffer overflows, or when `isWhole` finds something missing.
-   * Throws KernelError when the kernel refuses the dump or when no attempt is consistent.
+   * Runs a dump and returns the decoded messages, skipping those that decode to undefined. Retries if the
+   * kernel flags the dump as inconsistent (NLM_F_DUMP_INTR), the receive buffer overflows, or `isWhole`
+   * returns false. Throws KernelError if the dump is rejected or never consistent.
    */
   dump<T>(
     request: NetlinkRequest,
@@ -174,8 +158,8 @@ export class NetlinkSocket {
   }
 
   /**
-   * Like {@link dump}, but stops reading when it has more than `most` results. Use it if somebody else decides how long the dump is.
-   * The socket is of no further use.
+   * Like {@link dump}, but stops reading once it has more than `most` results. Use it when an untrusted party
+   * controls the size of the dump. The socket can't be reused afterward.
    */
   beginDump<T>(request: NetlinkRequest, decode: (message: NetlinkMessage) => T, most: number): T[] {
     const sequence = this.#writeDump(request);
@@ -184,13 +168,13 @@ export class NetlinkSocket {
     const dump = new Dump(request, (message) => results.push(decode(message)));
     while (!dump.ended && results.length <= most)
       for (const message of this.#receive(request)) if (message.sequence === sequence) dump.take(message);
-    dump.outcome(); // throws the kernel's refusal
+    dump.outcome(); // throws if the dump failed
     return results;
   }
 
   /**
-   * Like {@link dump}, but the kernel begins the dump on another thread. Use it to find a few objects in a large table:
-   * the kernel then searches the whole table on that thread.
+   * Like {@link dump}, but starts the dump on another thread. When only a few entries in a large table match,
+   * the entire scan happens on that thread.
    */
   dumpSlow<T>(request: NetlinkRequest, decode: (message: NetlinkMessage) => T | undefined): Promise<T[]> {
     return this.#slowly(async () => {
@@ -204,10 +188,7 @@ export class NetlinkSocket {
     });
   }
 
-  /**
-   * Requests one object. Returns undefined when the kernel answers with one of the errno names in `absent`. Throws
-   * KernelError for other refusals.
-   */
+  /** Fetches one object. Returns undefined for the errnos in `absent`; throws KernelError for others. */
   get<T>(
     request: NetlinkRequest,
     decode: (message: NetlinkMessage) => T,
@@ -225,28 +206,28 @@ export class NetlinkSocket {
           continue;
         }
         const answer = readAcknowledgement(message);
-        // A missing object is a normal answer. Creating an error with its stack trace would be wasted work.
+        // A missing object is an expected result, so avoid the cost of creating an Error and stack trace.
         if (answer.errno === 0 || absent.includes(errnoName(answer.errno))) return result;
         throw refusal(request, answer);
       }
     }
   }
 
-  /** Closes the socket. Further calls have no effect. */
+  /** Closes the socket. Idempotent. */
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
     sys.close(this.#fd);
   }
 
-  /** Like {@link close}, but on another thread. For sockets whose closing makes the kernel sleep. */
+  /** Like {@link close}, but runs on another thread. Use it when closing may block in the kernel. */
   async closeSlowly(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
     await sys.closeSlowly(this.#fd);
   }
 
-  /** Runs `work` after all earlier slow requests. Until it ends, other requests on this socket are refused. */
+  /** Queues `work` behind earlier async requests. Synchronous requests are rejected until it finishes. */
   #slowly<T>(work: () => Promise<T>): Promise<T> {
     this.#slow++;
     const result = this.#tail.then(work).finally(() => this.#slow--);
@@ -254,7 +235,7 @@ export class NetlinkSocket {
     return result;
   }
 
-  /** Sends the written messages on another thread. */
+  /** Sends the buffered messages from another thread. */
   async #sendSlow({ call, object }: NetlinkRequest): Promise<void> {
     const datagram = Buffer.from(this.#writer.finish()); // the writer may be reused before the send ends
     await sys.sendAsync(this.#fd, datagram, call, object);
@@ -269,16 +250,13 @@ export class NetlinkSocket {
     return this.#outcomes(exchange, first);
   }
 
-  /** Throws INTERNAL while a slow request runs, because another request would receive its answer. */
+  /** Throws INTERNAL if an async request is in progress, since a new request would consume its reply. */
   #requireIdle({ call, object }: NetlinkRequest): void {
     if (this.#slow > 0)
       throw new WeftError("INTERNAL", `${call} ${object}: the socket is busy with a slow request`);
   }
 
-  /**
-   * Writes the messages. Only the message with index `acknowledged` requests an acknowledgement. Returns the sequence
-   * number of the first message.
-   */
+  /** Serializes the requests, asking for an ACK only on `acknowledged`. Returns the first sequence number. */
   #write({ requests, acknowledged }: Exchange): number {
     this.#writer.length = 0;
     const first = this.#sequence + 1;
@@ -290,10 +268,7 @@ export class NetlinkSocket {
     return first;
   }
 
-  /**
-   * Receives until the kernel has answered the request with index `acknowledged`. Errors of earlier requests arrive
-   * before that.
-   */
+  /** Reads until the request at index `acknowledged` is ACKed. Errors for earlier requests arrive first. */
   #outcomes({ requests, acknowledged, atomic }: Exchange, first: number): RequestOutcome[] {
     const outcomes = new Array<RequestOutcome>(requests.length).fill(undefined);
     const [head] = requests;
@@ -304,7 +279,7 @@ export class NetlinkSocket {
         const request = requests[index];
         if (message.type !== NLMSG_ERROR || request === undefined) continue;
         outcomes[index] ??= refusal(request, readAcknowledgement(message));
-        // The kernel reports a refused commit on the first message of the batch, and may send nothing after it.
+        // The kernel reports a failed commit against the batch's first message, and may send nothing more.
         if (index === acknowledged || (atomic && index === 0)) return outcomes;
       }
     }
@@ -319,8 +294,8 @@ export class NetlinkSocket {
   }
 
   /**
-   * Receives the answers to one dump request. Returns undefined when the dump is inconsistent. It always reads to the
-   * end, because the kernel runs only one dump per socket at a time.
+   * Reads the replies to a dump request, returning undefined if the dump is inconsistent. Always reads to the
+   * end, because the kernel allows only one dump at a time per socket.
    */
   #dumped<T>(
     request: NetlinkRequest,
@@ -339,10 +314,7 @@ export class NetlinkSocket {
     return dump.outcome();
   }
 
-  /**
-   * Receives one datagram. After an overrun (ENOBUFS) it first empties the socket, because the kernel drops new
-   * messages until then.
-   */
+  /** Receives a datagram. On ENOBUFS, drains the socket so that the kernel resumes delivery, then throws. */
   #receiveAnswer(request: NetlinkRequest): Iterable<NetlinkMessage> {
     try {
       return this.#receive(request);
@@ -360,7 +332,7 @@ export class NetlinkSocket {
         if (length <= receiveBuffer.length) return readMessages(receiveBuffer.subarray(0, length));
         throw new KernelError({ errno: EMSGSIZE, call, object: `${object}: answer of ${length} bytes` });
       } catch (error) {
-        // A signal interrupted the call. The kernel does not restart it on a socket with a timeout.
+        // Retry manually, since the kernel doesn't restart interrupted reads on sockets with a timeout.
         if (isKernelError(error, "EINTR")) continue;
         if (isKernelError(error, "EAGAIN"))
           throw new KernelError({ errno: ETIMEDOUT, call, object: `${object}: no answer` });

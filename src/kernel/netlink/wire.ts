@@ -10,7 +10,7 @@ import {
 
 const little = endianness() === "LE";
 
-/** Writes netlink messages into a growing buffer. Integers are written in host byte order. */
+/** Serializes netlink messages into a growable buffer. Integers are written in host byte order. */
 export class Writer {
   #buffer = Buffer.allocUnsafe(1024);
   /** Number of bytes written. */
@@ -62,7 +62,7 @@ export class Writer {
     for (let i = at; i < at + count; i++) this.#buffer[i] = 0;
   }
 
-  /** Adds zeros up to the next multiple of 4 bytes, as NLMSG_ALIGN and NLA_ALIGN require. */
+  /** Pads with zeros to a 4-byte boundary, as NLMSG_ALIGN and NLA_ALIGN require. */
   align(): void {
     this.zeros((4 - (this.length & 3)) & 3);
   }
@@ -79,7 +79,7 @@ export class Writer {
     else this.#buffer.writeUInt32BE(value >>> 0, at);
   }
 
-  /** Returns the written bytes. They share the writer's memory, so the next message overwrites them. */
+  /** Returns a view of the written bytes, which is only valid until the writer is reused. */
   finish(): Buffer {
     return this.#buffer.subarray(0, this.length);
   }
@@ -102,7 +102,7 @@ export interface Codec<T> {
   read(bytes: Buffer): T;
 }
 
-/** A codec whose values always take `size` bytes. Only such values can be members of a struct. */
+/** A codec with a fixed encoded size, as required for struct members. */
 export interface FixedCodec<T> extends Codec<T> {
   readonly size: number;
 }
@@ -114,7 +114,7 @@ export function encode<T>(codec: Codec<T>, value: T): Buffer {
   return writer.finish();
 }
 
-/** The type of the values of a codec. */
+/** The value type of a codec. */
 export type Value<C> = C extends Codec<infer T> ? T : never;
 
 /** An unsigned 8-bit integer. Multi-byte integers are in host byte order, unless their name ends in `be`. */
@@ -164,7 +164,7 @@ export const u64be: FixedCodec<bigint> = {
 export function padding(size: number): FixedCodec<undefined> {
   return { size, write: (w) => w.zeros(size), read: () => undefined };
 }
-/** A string that ends with a NUL byte. */
+/** A NUL-terminated string. */
 export const text: Codec<string> = {
   write: (w, v) => {
     w.bytes(Buffer.from(v));
@@ -185,7 +185,9 @@ export const ipAddress: Codec<IpAddress> = {
   read: (b) => addressFromBytes(b),
 };
 
-/** Declares the members of a C struct in order. Gaps between members must be declared with {@link padding}. */
+/**
+ * Declares the members of a C struct in order. Gaps between members must be declared with {@link padding}.
+ */
 export type StructShape = Readonly<Record<string, FixedCodec<unknown>>>;
 /** The values of a struct's members, without padding. */
 export type StructValue<S extends StructShape> = {
@@ -199,7 +201,7 @@ export function struct<S extends StructShape>(shape: S): FixedCodec<StructValue<
   return {
     size,
     write(writer, value) {
-      // StructValue has checked the names and the types of the values. Access by a string loses these types.
+      // StructValue already enforces the names and types; the cast only allows indexing by string.
       const values = value as Readonly<Record<string, unknown>>;
       for (const [name, codec] of members) codec.write(writer, values[name]);
     },
@@ -223,10 +225,7 @@ export const bool8: FixedCodec<boolean> = {
   read: (b) => u8.read(b) !== 0,
 };
 
-/**
- * Returns a codec that replaces numbers by names. A number without a name is read as the number, because newer kernels
- * add numbers. Numbers can also be written.
- */
+/** Returns a codec that maps enum values to names. Unknown values from newer kernels stay numeric. */
 export function enumerated<const N extends Readonly<Record<string, number>>>(
   codec: FixedCodec<number>,
   numbers: N,
@@ -243,14 +242,14 @@ export function enumerated<const N extends Readonly<Record<string, number>>>(
   };
 }
 
-/** A duration in ms. The kernel counts it in clock_t, hundredths of a second (USER_HZ). */
+/** A duration in ms, encoded as a clock_t in hundredths of a second (USER_HZ). */
 export const clockTicks: FixedCodec<number> = {
   size: 4,
   write: (w, v) => u32.write(w, Math.round(v / 10)),
   read: (b) => u32.read(b) * 10,
 };
 
-/** An Ethernet address. The codec reads the address of an IP tunnel, which has another length, as undefined. */
+/** A MAC address. Link-layer addresses of other lengths, as on IP tunnels, decode to undefined. */
 export const linkLayerAddress: Codec<MacAddress | undefined> = {
   write: (w, v) => {
     if (v !== undefined) w.bytes(macToBytes(v));
@@ -258,5 +257,5 @@ export const linkLayerAddress: Codec<MacAddress | undefined> = {
   read: (b) => (b.length === 6 ? macFromBytes(b) : undefined),
 };
 
-/** The protocol of a VLAN tag: ETH_P_8021Q or ETH_P_8021AD of include/uapi/linux/if_ether.h. */
+/** VLAN tag protocol: ETH_P_8021Q or ETH_P_8021AD from include/uapi/linux/if_ether.h. */
 export const vlanProtocol = enumerated(u16be, { "802.1Q": 0x8100, "802.1ad": 0x88a8 });

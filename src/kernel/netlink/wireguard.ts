@@ -31,7 +31,7 @@ const WG_GENL_VERSION = 1;
 export const WGPEER_F_REMOVE_ME = 1;
 export const WGPEER_F_UPDATE_ONLY = 4;
 
-/** The address and UDP port at which a peer gets its encrypted packets. */
+/** The address and UDP port that a peer receives encrypted traffic on. */
 export interface WireguardEndpoint {
   readonly address: IpAddress;
   readonly port: number;
@@ -52,7 +52,7 @@ const endpoint: Codec<WireguardEndpoint> = {
   }),
 };
 
-/** The attributes of such a list are its items. Their numbers mean nothing. */
+/** Returns a codec for a list with one nested attribute per item. Attribute types are ignored. */
 function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
   return {
     write(writer, values) {
@@ -88,7 +88,7 @@ const peerAttributes = attributes({
   flags: attribute(3, u32),
   endpoint: attribute(4, endpoint),
   keepaliveSeconds: attribute(5, u16),
-  lastHandshake: attribute(6, u64), // the seconds of a struct __kernel_timespec
+  lastHandshake: attribute(6, u64), // tv_sec of a struct __kernel_timespec
   receivedBytes: attribute(7, u64),
   allowedIps: nested(9, listOf(allowedIp)),
 });
@@ -100,25 +100,25 @@ const commonAttributes = {
   peers: nested(8, listOf(peerAttributes)),
 };
 const writtenAttributes = attributes({ ...commonAttributes, privateKey: attribute(3, bytes) });
-/** A dump has the private key too. weft never decodes that key, so no log can get it. */
+/** Dumps also include the private key. It is deliberately never decoded, so it can't leak into logs. */
 const readableAttributes = attributes({ ...commonAttributes, publicKey: attribute(4, key) });
 
-/** A change of a link. What it leaves out stays, and `allowedIps` are added to those that a peer has. */
+/** A partial device update. Omitted fields are unchanged, and `allowedIps` adds to a peer's list. */
 export type WireguardChange = Attributes<typeof writtenAttributes>;
 
-/** What the kernel knows of a peer. */
+/** A WireGuard peer as reported by the kernel. */
 export interface WireguardPeer {
   /** 32 bytes in base64. */
   readonly publicKey: string;
   readonly endpoint: WireguardEndpoint | undefined;
-  /** When both ends have last agreed on keys, in seconds since 1970. 0 if they never have. */
+  /** Unix time of the last handshake in seconds, or 0 if there hasn't been one. */
   readonly lastHandshake: number;
-  /** Counts only what the peer's key has authenticated. */
+  /** Only counts authenticated traffic. */
   readonly receivedBytes: number;
   readonly allowedIps: readonly Prefix[];
 }
 
-/** The settings of a link. It has no public key until it has got a private one. */
+/** A WireGuard device's settings. The public key is undefined until a private key is set. */
 export interface WireguardDevice {
   readonly publicKey: string | undefined;
   readonly port: number;
@@ -126,17 +126,17 @@ export interface WireguardDevice {
   readonly peers: readonly WireguardPeer[];
 }
 
-/** Returns the message type for {@link setWireguard}. Undefined if the kernel has no WireGuard. Throws KernelError. */
+/** Returns WireGuard's generic netlink family ID, or undefined if unsupported. Throws KernelError. */
 export function wireguardFamily(socket: NetlinkSocket): number | undefined {
   return familyId(socket, "wireguard");
 }
 
-/** Builds the request that changes the link `change.name`. */
+/** Builds a request that updates the device named `change.name`. */
 export function setWireguard(family: number, change: WireguardChange): NetlinkRequest {
   return request(family, WG_CMD_SET_DEVICE, "WG_CMD_SET_DEVICE", change);
 }
 
-/** Reads a WireGuard link by a generic netlink socket. Undefined if there is none with this name. Throws KernelError. */
+/** Reads a WireGuard device over generic netlink. Returns undefined if not found. Throws KernelError. */
 export function getWireguard(socket: NetlinkSocket, name: string): WireguardDevice | undefined {
   const family = wireguardFamily(socket);
   if (family === undefined) return undefined;
@@ -151,7 +151,7 @@ export function getWireguard(socket: NetlinkSocket, name: string): WireguardDevi
   }
 }
 
-/** Only the first message has the link's settings. A peer with many allowed IPs goes on in the next message. */
+/** Merges a multipart dump. Device settings come first, and a peer's allowed IPs can span messages. */
 function joinParts(parts: readonly Attributes<typeof readableAttributes>[]): WireguardDevice {
   const peers = new Map<string, WireguardPeer>();
   for (const part of parts.flatMap(({ peers = [] }) => peers)) {

@@ -2,7 +2,7 @@ import type { Flow, FlowEnd, FlowQuery } from "../../api/index.ts";
 import { contains, matchesName, messageOf, parseAddress, WeftError } from "../../core/index.ts";
 import { parseBlock, parsePorts } from "../../policy/index.ts";
 
-/** Returns a function that tells whether a query selects a flow. `network` is a name. Throws INVALID_OPTION. */
+/** Builds a predicate for flows matching a query. `network` must be a name. Throws INVALID_OPTION. */
 export function flowFilter({
   denied,
   network,
@@ -25,7 +25,7 @@ function endFilter(wanted: string | undefined): (end: FlowEnd) => boolean {
     const block = parsed(wanted, parseBlock);
     return ({ Address }) => Address !== "" && contains(block, parseAddress(Address));
   }
-  // `web.2` is the beginning of each task's name in that slot.
+  // A prefix such as `web.2` matches every task in that slot.
   return ({ Kind, Name, Service }) =>
     Service === wanted ||
     (Service !== undefined && Name.startsWith(`${wanted}.`)) ||

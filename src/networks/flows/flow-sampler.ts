@@ -11,37 +11,36 @@ import type {
 import { type Clock, timeText } from "../../core/index.ts";
 import { endView, flowView, type HostnameOf } from "./flow-view.ts";
 
-/** The parts of a daemon that {@link FlowSampler} uses. */
 export interface SamplerParts {
   readonly controller: Pick<Controller, "policies">;
   readonly clock: Clock;
   readonly hostnameOf: HostnameOf;
 }
 
-/** One look reports so many allowed flows of one client. A scan of ports then hides nobody else's. */
+/** Maximum allowed flows reported per client per sample, so a port scan cannot drown out other clients. */
 const mostOfClient = 200;
 
 const igmp = 2;
 
-/** Some connections with the same ends and the same port. */
+/** An aggregate of connections with the same client, server, protocol and port. */
 type Sum = Omit<Connection, "id" | "isOpen"> & { readonly count: number };
 
-/** Looks at this host's connections and refusals. Each look returns what is new since the one before. */
+/** Samples this host's connections and policy denials, reporting changes since the last sample. */
 export class FlowSampler {
   readonly #parts: SamplerParts;
   readonly #isAlone: boolean;
-  /** The bytes of each connection, and the count of each refusal and loss, at the last look. */
+  /** Counters from the previous sample: bytes per connection, and denial and lost-record counts. */
   #before = new Map<string, number>();
   #now = new Map<string, number>();
   #wasPartial = false;
 
-  /** Unless it `isAlone`, the sampler leaves a connection between two nodes to the server's node. */
+  /** Unless `isAlone` is set, cross-node connections are reported only by the server's node. */
   constructor(parts: SamplerParts, { isAlone }: { readonly isAlone: boolean }) {
     this.#parts = parts;
     this.#isAlone = isAlone;
   }
 
-  /** Throws KernelError. */
+  /** Takes a sample and returns the changes since the previous one. Throws KernelError. */
   async look(): Promise<readonly FlowReport[]> {
     const { policies } = this.#parts.controller;
     const { connections, isPartial } = await policies.connections();
@@ -64,7 +63,7 @@ export class FlowSampler {
       losses.set(this.#nameOf(judge, source), this.#growth(`lost ${source}`, count));
     const ofClients = new Map<string, number>();
     const passed = this.#flowsOf(judge, news).filter(({ From, Verdict }) => {
-      if (Verdict === "denied") return false; // it is cut, and its packets are among the refusals
+      if (Verdict === "denied") return false; // now blocked, so its packets show up as denials
       const source = From.Kind === "external" ? "outside" : From.Name;
       const isKept = (ofClients.get(source) ?? 0) < mostOfClient;
       const counts = isKept ? ofClients : losses;
@@ -81,7 +80,7 @@ export class FlowSampler {
     ];
   }
 
-  /** Returns the open connections that pass now, and that other policies would deny. Throws KernelError. */
+  /** Returns the open, currently allowed connections that `proposed` would deny. Throws KernelError. */
   async cutBy(proposed: ScopedPolicies): Promise<readonly Flow[]> {
     const { policies } = this.#parts.controller;
     const { connections } = await policies.connections(Number.POSITIVE_INFINITY); // a sample could miss one
@@ -93,7 +92,7 @@ export class FlowSampler {
     return this.#flowsOf(policies.judge(proposed), passing).filter(({ Verdict }) => Verdict === "denied");
   }
 
-  /** Returns by how much a figure has risen since the last look. One that has fallen was begun anew. */
+  /** Returns a counter's increase since the last sample. A decrease means the counter was reset. */
   #growth(key: string, figure: number): number {
     this.#now.set(key, figure);
     const before = this.#before.get(key) ?? 0;
@@ -115,7 +114,7 @@ export class FlowSampler {
     return [...sums.values()].flatMap((sum) => {
       const judgement = judge.judge(sum);
       const { client, server } = judgement;
-      if (sum.protocol === igmp || sum.server.startsWith("ff02:")) return []; // the kernels' own talk about multicast groups
+      if (sum.protocol === igmp || sum.server.startsWith("ff02:")) return []; // kernel multicast membership traffic
       const isOwn = isLocal(server) || (isLocal(client) && (this.#isAlone || server.kind !== "container"));
       return isOwn
         ? {
@@ -169,7 +168,7 @@ function keyOf({
   return `${client} ${server} ${protocol} ${port}`;
 }
 
-/** The policies may have changed since a refusal. */
+/** Marks a denial as outdated if the current policies no longer deny the flow. */
 function outdated({ verdict }: Judgement): Partial<Flow> {
   return verdict === "denied"
     ? {}

@@ -3,13 +3,13 @@ import { type JudgedEnd, type Judgement, serviceOf } from "../../cnm/index.ts";
 import type { Id } from "../../core/index.ts";
 import { directions, portOf, rulingText } from "../../policy/index.ts";
 
-/** Returns the name of a node. Without an id, it is this host. */
+/** Returns a node's hostname. Defaults to the local node. */
 export type HostnameOf = (node?: Id) => string;
 
-/** The numbers of ICMP and ICMPv6 in an IP header. */
+/** IP protocol numbers of ICMP and ICMPv6. */
 const icmpNumbers = [1, 58];
 
-/** Returns the description of a flow without its figures. */
+/** Builds the API representation of a flow, without its timestamp and counters. */
 export function flowView(
   { client, server, port, verdict, decision }: Judgement,
   protocol: number,
@@ -40,7 +40,7 @@ export function flowView(
   };
 }
 
-/** Returns the description of a flow's end. */
+/** Builds the API representation of a flow's source or destination. */
 export function endView(end: JudgedEnd, hostnameOf: HostnameOf): FlowEnd {
   const { address: Address } = end;
   if (end.kind === "host") return { Kind: "node", Name: hostnameOf(end.node), Address };

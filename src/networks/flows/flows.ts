@@ -1,4 +1,4 @@
-// `weft flows`. Each node looks at its kernel's tables while somebody asks, and at no other time.
+// Implements `weft flows`. Nodes poll their kernel tables only while a client is requesting flows.
 
 import { z } from "zod";
 import { type Flow, type FlowQuery, FlowReport } from "../../api/index.ts";
@@ -8,7 +8,7 @@ import { type Clock, type Id, isWeftError, runAll } from "../../core/index.ts";
 import { flowFilter } from "./flow-filter.ts";
 import { FlowSampler, type SamplerParts } from "./flow-sampler.ts";
 
-/** The parts of a daemon that policies and flows use. */
+/** Daemon dependencies of the policy and flow operations. */
 export interface PolicyParts {
   readonly controller: Controller;
   readonly node: ClusterNode;
@@ -19,7 +19,7 @@ const Word = z.string().max(300).optional();
 const FlowsBody = z.object({
   follow: z.boolean(),
   isAlone: z.boolean(),
-  /** The node that asks. Its own answer says `complete` after each look, and so is the reader's clock. */
+  /** The requesting node. Its own stream sends `complete` after each sample, which acts as a timer tick. */
   reader: z.string(),
   denied: z.boolean(),
   network: Word,
@@ -29,17 +29,16 @@ const FlowsBody = z.object({
 });
 const flowsQuestion = question({ name: "flows", body: FlowsBody, item: FlowReport });
 
-/** The least pause between two looks, in ms. The kernel keeps an ended connection for 10 s at least. */
+/** Minimum interval between samples. Conntrack keeps closed connections for at least 10 s. */
 const lookEveryMs = 1000;
-/** How long a node may be silent in an answer that has an end, in ms. */
+/** Idle timeout for a node's response. Does not apply in follow mode. */
 const silenceMs = 15_000;
 
-/** Returns what a {@link FlowSampler} needs. */
 export function samplerParts({ controller, node: { questions }, clock }: PolicyParts): SamplerParts {
   return { controller, clock, hostnameOf: (id = questions.own) => questions.hostnameOf(id) };
 }
 
-/** Lets this host tell its flows to whoever asks. */
+/** Registers the RPC handler that streams this host's flows. */
 export function answerFlows(parts: PolicyParts): void {
   parts.node.questions.answer(flowsQuestion, async (body, signal, send) => {
     const { controller, clock } = parts;
@@ -54,7 +53,7 @@ export function answerFlows(parts: PolicyParts): void {
         const tookMs = clock.monotonic() - began;
         for (const report of reports) if (report.Type !== "flow" || isWanted(report)) await send(report);
         if (isFirst || body.reader === parts.node.questions.own) await send({ Type: "complete", Node: "" });
-        if (body.follow) await clock.sleep(Math.max(lookEveryMs, 4 * tookMs), signal); // a large table must not take the daemon's time
+        if (body.follow) await clock.sleep(Math.max(lookEveryMs, 4 * tookMs), signal); // back off so a large table cannot hog the CPU
       }
       return [];
     } finally {
@@ -63,7 +62,7 @@ export function answerFlows(parts: PolicyParts): void {
   });
 }
 
-/** Adds the networks that are not watched yet. */
+/** Starts watching any matching networks that are not yet in `watches`. */
 async function watchNetworks(
   controller: Controller,
   wanted: string | undefined,
@@ -75,12 +74,12 @@ async function watchNetworks(
     try {
       watches.set(id, await controller.policies.watch(id));
     } catch (error) {
-      if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error; // it was removed meanwhile
+      if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error; // removed concurrently
     }
   }
 }
 
-/** See PolicyOperations.flows(). Throws NETWORK_NOT_FOUND and INVALID_OPTION. */
+/** Implements `PolicyOperations.flows`. Throws NETWORK_NOT_FOUND and INVALID_OPTION. */
 export function askFlows(
   { controller, node }: PolicyParts,
   { signal, ...query }: FlowQuery,
@@ -110,7 +109,7 @@ async function* readFlows(
 ): AsyncIterable<FlowReport> {
   const { questions, records } = node;
   const [complete, away] = [new Set<Id>(), new Set<Id>()];
-  // An endless answer has no time limit, so nothing else would name these nodes.
+  // Follow mode has no timeout, so unreachable nodes must be reported explicitly.
   const newlyAway = () =>
     (body.follow && !body.isAlone && node.isManager ? records.nodes : []).flatMap(({ id }) => {
       const status = node.manager.statusOf(id);
@@ -126,7 +125,7 @@ async function* readFlows(
     signal,
   } as const;
   for await (const { node: id, items, failure } of questions.ask(flowsQuestion, body, asking)) {
-    const Node = questions.hostnameOf(id); // a node may lie about its name, and about the filters
+    const Node = questions.hostnameOf(id); // don't trust a node's own name or its filtering
     for (const item of items)
       if (item.Type === "complete" && complete.has(id))
         yield* id === questions.own ? newlyAway() : [missing(Node, "its daemon has restarted")];

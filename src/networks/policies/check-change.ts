@@ -5,7 +5,7 @@ import { brokenTests, idleSelectors, type Policy, type PolicyRemark } from "../.
 import { afterChange, type PolicyChange } from "./cluster-policies.ts";
 import type { Survey } from "./survey.ts";
 
-/** Returns the networks whose policies a change concerns. */
+/** Returns the networks affected by a policy change. */
 export function networksOf(former: readonly Policy[], { put, remove }: PolicyChange): readonly string[] {
   const names = new Set([...put.map(({ name }) => name), ...remove]);
   return [
@@ -13,7 +13,7 @@ export function networksOf(former: readonly Policy[], { put, remove }: PolicyCha
   ];
 }
 
-/** Returns what a change does to the `former` policies, and what the user should know. Throws POLICY_REJECTED. */
+/** Validates a policy change and returns its effects and any warnings. Throws POLICY_REJECTED. */
 export function checkChange(
   former: readonly Policy[],
   change: PolicyChange,
@@ -69,7 +69,7 @@ export function checkChange(
   };
 }
 
-/** Throws POLICY_REJECTED if one of the policies is for a network whose options allow none. */
+/** Throws POLICY_REJECTED if any policy targets a network whose options rule out policies. */
 export function refuseByOptions(
   put: readonly Policy[],
   networks: readonly Pick<NetworkRecord, "name" | "driver" | "options">[],
@@ -85,7 +85,7 @@ export function refuseByOptions(
   );
 }
 
-/** Throws POLICY_REJECTED if there are problems. */
+/** Throws POLICY_REJECTED unless the list of problems is empty. */
 export function refuseAll(remarks: readonly PolicyRemark[]): void {
   const problems = remarks.map(remarkText);
   const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : "";
@@ -93,7 +93,7 @@ export function refuseAll(remarks: readonly PolicyRemark[]): void {
     throw new WeftError("POLICY_REJECTED", `${problems[0]}${more}`, { details: { problems } });
 }
 
-/** The command line finds the line of a file by this form. */
+/** The CLI parses this format to locate the offending line in the policy file. */
 function remarkText({ policy, path, text }: PolicyRemark): string {
   return `policy ${policy}: ${path}: ${text}`;
 }

@@ -1,4 +1,5 @@
-// The policies of overlay networks. Each node gets every policy, so the rules are there before the node's first container on a network.
+// Policies for overlay networks. Every policy is replicated to every node, so the rules are in place before a
+// node attaches its first container to the network.
 
 import { z } from "zod";
 import { type ClusterFeature, ClusterTable, type NodeRecords } from "../../cluster/index.ts";
@@ -7,14 +8,14 @@ import { deepEqual, type Job, type Jobs } from "../../core/index.ts";
 import { Policy } from "../../policy/index.ts";
 import { recordOf, type StoreReader, type Transaction, withoutLimits } from "../../store/index.ts";
 
-/** The policies by their names. */
+/** Cluster policies, keyed by name. */
 export const policyTable = new ClusterTable({
   name: "policies",
   schema: recordOf({ policy: withoutLimits(Policy), stack: z.string().optional() }),
   audience: "all nodes",
 });
 
-/** Its one record counts the changes of {@link policyTable}. */
+/** Holds a single counter that is incremented on every change to {@link policyTable}. */
 const revisionTable = new ClusterTable({
   name: "policy-revision",
   schema: z.number(),
@@ -22,33 +23,33 @@ const revisionTable = new ClusterTable({
 });
 const revisionKey = "all";
 
-/** What policies add to a cluster. */
+/** Registers the policy tables with the cluster. */
 export const policyFeature: ClusterFeature = { tables: [policyTable, revisionTable] };
 
-/** A change of some policies. */
+/** A batch of policy upserts and removals. */
 export interface PolicyChange {
   readonly put: readonly Policy[];
-  /** Names. */
+  /** Names of the policies to remove. */
   readonly remove: readonly string[];
 }
 
-/** Returns some policies after a change. */
+/** Returns the policy list that results from applying a change. */
 export function afterChange(policies: readonly Policy[], { put, remove }: PolicyChange): readonly Policy[] {
   const replaced = new Set([...put.map(({ name }) => name), ...remove]);
   return [...policies.filter(({ name }) => !replaced.has(name)), ...put];
 }
 
-/** Returns the cluster's policies as a manager has them. */
+/** Reads the cluster's policies from a manager's store. */
 export function clusterPolicies(reader: StoreReader): readonly Policy[] {
   return policyTable.list(reader).map(({ policy }) => policy);
 }
 
-/** Returns how often the cluster's policies have changed. */
+/** Returns the policy revision, which increases with every change. */
 export function policyRevision(reader: StoreReader): number {
   return revisionTable.get(reader, revisionKey) ?? 0;
 }
 
-/** Writes a change. Without `stack`, a policy stays in the stack that it has. */
+/** Writes a policy change. If `stack` is omitted, each policy keeps its current stack. */
 export function writePolicies(transaction: Transaction, { put, remove }: PolicyChange, stack?: string): void {
   const changed = put.flatMap((policy) => {
     const former = policyTable.get(transaction, policy.name);
@@ -62,12 +63,15 @@ export function writePolicies(transaction: Transaction, { put, remove }: PolicyC
     revisionTable.put(transaction, revisionKey, policyRevision(transaction) + 1);
 }
 
-/** Gives the controller the cluster's policies, in the same turn in which they arrive. So no task of the same change starts before them. */
+/**
+ * Passes cluster policy updates to the controller synchronously as they arrive, so a task created in the same
+ * transaction cannot start before its policies.
+ */
 export class PolicyFollower {
   readonly #records: NodeRecords;
   readonly #policies: Pick<Policies, "set">;
   readonly #job: Job;
-  /** The copies that the controller has got last, and the result. */
+  /** The policy records last passed to the controller, and the promise for that update. */
   #last: { readonly copies: unknown; readonly set: Promise<void> } | undefined;
 
   constructor(records: NodeRecords, policies: Pick<Policies, "set">, jobs: Jobs) {
@@ -86,7 +90,10 @@ export class PolicyFollower {
     follow();
   }
 
-  /** Resolves when this host enforces this revision of the policies, or a later one. Throws the errors of Policies.set(), and if `signal` fires. */
+  /**
+   * Resolves once this host enforces the given policy revision or a later one. Rejects if `Policies.set`
+   * fails or `signal` is aborted.
+   */
   async untilEnforced(revision: number, signal: AbortSignal): Promise<void> {
     const records = this.#records;
     while ((records.get(revisionTable, revisionKey) ?? 0) < revision) await records.changes.next(signal);

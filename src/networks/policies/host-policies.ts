@@ -29,21 +29,20 @@ import {
 } from "./cluster-policies.ts";
 import { answerSurveys, type Survey, type SurveyRequest, survey } from "./survey.ts";
 
-/** The parts of a daemon that {@link HostPolicies} uses. */
 export interface HostPoliciesInit extends PolicyParts {
   readonly follower: Pick<PolicyFollower, "untilEnforced">;
   readonly emit: (event: NewEvent) => void;
 }
 
-/** A node answers when it enforces this revision of the cluster's policies. */
+/** RPC that returns once the node enforces the given policy revision. */
 const enforceQuestion = question({ name: "policy-enforce", body: z.number(), item: z.null() });
-/** How long a node may take for that, in ms. */
+/** How long to wait for a node to enforce a new revision. */
 const enforceWithinMs = 30_000;
 
-/** The most groups in a matrix. Its cells are the square of that. */
+/** Maximum number of groups in a reachability matrix, whose size grows quadratically. */
 const mostGroups = 300;
 
-/** The operations on the policies of this host's own networks and of the cluster's. It also answers such questions of the managers. */
+/** Implements the policy API for local and cluster networks, and serves policy RPCs from managers. */
 export class HostPolicies implements PolicyOperations {
   readonly #init: HostPoliciesInit;
   readonly #lock = new KeyedLock();
@@ -87,7 +86,7 @@ export class HostPolicies implements PolicyOperations {
     });
   }
 
-  /** Checks the changes of both scopes, and only then makes them. */
+  /** Validates both the local and the cluster change before applying either. */
   async #change(local: PolicyChange, global: PolicyChange, isDryRun: boolean): Promise<PolicyReport> {
     const { controller, node } = this.#init;
     const manager = isEmpty(global) ? undefined : node.manager;
@@ -114,7 +113,7 @@ export class HostPolicies implements PolicyOperations {
     if (isDryRun) return { ...report, UnreachableNodes: [...here.silent, ...there.silent] };
 
     await manager?.store.transact((transaction) => {
-      checkChange(clusterPolicies(transaction), global, there); // another manager may have changed them meanwhile
+      checkChange(clusterPolicies(transaction), global, there); // another manager may have changed the policies
       writePolicies(transaction, global);
     });
     if (!isEmpty(local))
@@ -123,28 +122,31 @@ export class HostPolicies implements PolicyOperations {
     return { ...report, UnreachableNodes: manager === undefined ? [] : await this.untilEnforced() };
   }
 
-  /** Removes policies of the cluster, or with `isDryRun` only checks that. Throws POLICY_REJECTED. */
+  /** Removes cluster policies. With `isDryRun`, only validates the removal. Throws POLICY_REJECTED. */
   removeFromCluster(remove: readonly string[], isDryRun: boolean): Promise<PolicyReport> {
     return this.#lock.run("change", () =>
       this.#change({ put: [], remove: [] }, { put: [], remove }, isDryRun),
     );
   }
 
-  /** Reports changes as events. */
+  /** Emits an event for each changed policy. */
   announce(changes: PolicyReport["Changes"]): void {
     for (const { Name, Action } of changes)
       if (Action !== "unchanged")
         this.#init.emit({ Type: "policy", Action: Action.replace(/d$/, ""), Actor: { Id: Name, Name } });
   }
 
-  /** Asks the nodes about their containers on some networks, and about what a change would mean for them. Never rejects. */
+  /** Queries nodes for their containers on the given networks and a change's impact. Never rejects. */
   async survey(request: SurveyRequest): Promise<Survey> {
     return request.networks.length === 0
       ? { containers: [], obstacles: [], warnings: [], cut: [], silent: [] }
       : survey(this.#init, request);
   }
 
-  /** Resolves when each node that answers enforces the cluster's policies. Returns the other nodes. Throws NOT_A_MANAGER. */
+  /**
+   * Waits until all reachable nodes enforce the current cluster policies. Returns the nodes that did not
+   * confirm. Throws NOT_A_MANAGER.
+   */
   async untilEnforced(): Promise<PolicyReport["UnreachableNodes"]> {
     const { questions, manager } = this.#init.node;
     const answers = await questions.collect(enforceQuestion, policyRevision(manager.store), {
@@ -235,7 +237,7 @@ export class HostPolicies implements PolicyOperations {
   }
 }
 
-/** Returns the policies that lack their network, or whose name another one has. `scopes` has the networks by their names. */
+/** Reports policies with an unknown network or a name conflict. `scopes` is keyed by network name. */
 function misplaced(
   put: readonly Policy[],
   existing: readonly PolicyInfo[],
@@ -252,7 +254,7 @@ function misplaced(
       return { policy, path: "name", text: "two policies have this name" };
     const scope = scopes.get(network) === "local" ? "local" : "swarm";
     const namesakes = existing.filter(({ Name }) => Name === policy);
-    // A bridge network may have come back as an overlay. Its policy then moves to the cluster.
+    // If a bridge network was recreated as an overlay, its policy is allowed to move to the cluster.
     const isFree =
       namesakes.length === 0 ||
       namesakes.some(({ Scope, HasNetwork }) => Scope === scope || (Scope === "local" && !HasNetwork));

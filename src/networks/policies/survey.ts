@@ -1,4 +1,5 @@
-// Before policies change, each node says which containers it has on their networks, and what the change would mean for them.
+// Pre-flight check for a policy change. Each node reports its containers on the affected networks and how the
+// change would affect them.
 
 import { z } from "zod";
 import { Flow } from "../../api/index.ts";
@@ -29,13 +30,12 @@ const surveyQuestion = question({
       labels: LabelDigests.optional(),
       imageLabels: LabelDigests.optional(),
     }),
-    /** With an obstacle, no policy holds on that node. */
+    /** An `obstacle` means that the node cannot enforce policies at all. */
     z.object({ kind: z.enum(["obstacle", "gap"]), network: Text, text: Text }),
     z.object({ kind: z.literal("cut"), flow: Flow }),
   ]),
 });
 
-/** What to survey. */
 export interface SurveyRequest {
   readonly scope: ScopedPolicies["scope"];
   readonly networks: readonly string[];
@@ -43,23 +43,23 @@ export interface SurveyRequest {
   readonly findsCuts: boolean;
 }
 
-/** What the nodes have said. */
+/** The combined survey responses from all nodes. */
 export interface Survey {
   readonly containers: readonly (NamedContainer & { readonly network: string })[];
-  /** Why no policy can hold for some containers of a network. */
+  /** Reasons why policies cannot be enforced for some of a network's containers. */
   readonly obstacles: readonly { readonly network: string; readonly text: string }[];
   readonly warnings: readonly string[];
   readonly cut: readonly Flow[];
-  /** The nodes whose containers are missing. */
+  /** Nodes that failed to respond, so their containers are not included. */
   readonly silent: readonly { readonly Node: string; readonly Reason: string }[];
 }
 
-/** How long a node may take for its answer, in ms. */
+/** Timeout for each node's response. */
 const withinMs = 15_000;
-/** A node tells of so many gaps, and of so many cut flows. */
+/** Limits on the enforcement gaps and newly denied flows that a node reports. */
 const most = { gaps: 20, cuts: 1000 } as const;
 
-/** Lets this host answer surveys. */
+/** Registers the handler for the policy survey RPC. */
 export function answerSurveys(parts: PolicyParts): void {
   const { controller, node } = parts;
   const { policies } = controller;
@@ -84,7 +84,7 @@ export function answerSurveys(parts: PolicyParts): void {
       }),
     );
     const obstacles = networks.flatMap((network) => {
-      const obstacle = policies.obstacle(existing.find(({ name }) => name === network)?.driver ?? "overlay"); // a stack's network may come later
+      const obstacle = policies.obstacle(existing.find(({ name }) => name === network)?.driver ?? "overlay"); // a stack's network may not exist yet
       return obstacle === undefined
         ? []
         : ({ kind: "obstacle", network, text: `${obstacle.text}: ${obstacle.advice}` } as const);
@@ -117,7 +117,7 @@ export function answerSurveys(parts: PolicyParts): void {
   });
 }
 
-/** Asks this host, or for the scope `global` all nodes. Never rejects. */
+/** Surveys this host, or every node if the scope is `global`. Never rejects. */
 export async function survey({ node: { questions } }: PolicyParts, request: SurveyRequest): Promise<Survey> {
   const isLocal = request.scope === "local";
   const body = { ...request, networks: [...request.networks] };

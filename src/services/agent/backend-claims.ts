@@ -5,8 +5,8 @@ import type { Id } from "../../core/index.ts";
 import { backendKey, backendTable, type TaskCounts, virtualIdOf } from "../records.ts";
 
 /**
- * Returns another node's endpoints with the backends that the managers' records allow. An endpoint whose claim to be a backend is
- * false stays as a plain endpoint.
+ * Validates a remote node's backend claims against the managers' records. An endpoint that falsely claims to
+ * be a service backend is kept as a plain endpoint.
  */
 export function checkBackends(claims: Claims): readonly RemoteRecord[] {
   const { endpoints, refuse } = claims;
@@ -25,8 +25,9 @@ export function checkBackends(claims: Claims): readonly RemoteRecord[] {
 }
 
 /**
- * Sorts endpoints by how lately they have served. Gossip is slower than the records, so an honest node has more backends than tasks for
- * a moment after some have ended. Those must give way, because a backend that does not count loses its open connections.
+ * Sorts endpoints by how recently they served traffic. Gossip lags behind the records, so even an honest node
+ * briefly advertises more backends than it has tasks. The stale ones must be the ones rejected, because a
+ * rejected backend loses its open connections.
  */
 function latestFirst({ endpoints, previous }: Claims): readonly RemoteRecord[] {
   const previousWeights = new Map(previous.map(({ id, backend }) => [id, backend?.weight]));
@@ -39,7 +40,7 @@ function latestFirst({ endpoints, previous }: Claims): readonly RemoteRecord[] {
   return endpoints.toSorted((one, other) => age(one) - age(other));
 }
 
-/** Counts a node's backends against its tasks. */
+/** Limits the backends that a node advertises to its recorded task counts. */
 class BackendCount {
   readonly #claims: Claims;
   readonly #counted = new Map<Id, TaskCounts>();
@@ -48,7 +49,7 @@ class BackendCount {
     this.#claims = claims;
   }
 
-  /** Returns the weight that one more backend gets, or undefined if the node cannot have it. */
+  /** Counts a backend and returns its weight, or undefined if it exceeds the node's allowance. */
   weightOf({ service, weight }: Backend): number | undefined {
     const { records, node, network } = this.#claims;
     const tasks = records.get(backendTable, backendKey(network, service, node.id));
@@ -59,8 +60,9 @@ class BackendCount {
       this.#counted.set(service, { serving: serving + 1, stopping });
       return weightOf(node);
     }
-    // Further backends keep their connections, and get no new ones while others serve. Each task may have one, because the records
-    // can be late. More would cost rules in every sandbox when no backend is ready.
+    // Extra backends get weight 0: they keep their connections but receive no new ones while others are
+    // serving. Allow one per task, since the records can lag. Any more would add rules to every sandbox when
+    // no backend is ready.
     this.#counted.set(service, { serving, stopping: stopping + 1 });
     return stopping < tasks.serving + tasks.stopping ? 0 : undefined;
   }

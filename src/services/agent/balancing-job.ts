@@ -5,7 +5,7 @@ import { type ClosedPort, mostReports } from "../protocol.ts";
 import { nodesWithTasks, virtualTable } from "../records.ts";
 import { reportTasks } from "../routes.ts";
 
-/** Returns the job that gives a host the cluster's services, and tells the managers which of their ports stay closed there. */
+/** Returns the job that syncs load balancing to this host and reports ports it could not publish. */
 export function balancingJob({ records, controller, managers, failureOfNetwork }: NodeParts): NodeJob {
   let reported: readonly ClosedPort[] | undefined;
   const hasTasks = (service: VirtualService) =>

@@ -10,10 +10,10 @@ const Created = z.object({ Id: z.string() });
 const Inspected = z.object({ Running: z.boolean(), Pid: z.number(), ExitCode: z.number().nullable() });
 type Inspected = z.infer<typeof Inspected>;
 
-/** How long an engine may take to note that a program has started or ended, in ms. */
+/** How long to wait for the engine to report that an exec process has started or exited. */
 const noticeMs = 5000;
 
-/** Has Docker or Podman start a program in a container, for a client. It gets a terminal if `terminal` is given. Throws ENGINE. */
+/** Starts an exec process through Docker or Podman, with a TTY if `terminal` is set. Throws ENGINE. */
 export async function execByEngine(
   api: EngineApi,
   container: string,
@@ -28,42 +28,43 @@ export async function execByEngine(
   const podmanSize = { h: terminal?.rows, w: terminal?.columns };
   const connection = await api.hijack(`/exec/${Id}/start`, { ...tty, ...podmanSize });
   const program = new EngineProgram({ api, path: `/exec/${Id}`, connection, hasTerminal: tty.Tty, clock });
-  // Docker 20.10 takes no size at the start. The program may have ended before it gets one.
+  // Docker 20.10 ignores the initial size. The resize can fail if the process has already exited.
   if (terminal !== undefined) program.resize(terminal).catch(() => {});
   return program;
 }
 
 interface ProgramParts {
   readonly api: EngineApi;
-  /** The program's path in the engine's API. */
+  /** The exec instance's path in the engine API. */
   readonly path: string;
   readonly connection: Duplex;
   readonly hasTerminal: boolean;
   readonly clock: Clock;
 }
 
-/** A program that an engine has started. The engine's API cannot send it a signal, so weft does that by its pid. */
+/** A Docker or Podman exec process. The engine API cannot signal it, so weft signals its PID directly. */
 class EngineProgram implements ExecProcess {
   readonly input: Writable;
   readonly #parts: ProgramParts;
   readonly #status: Promise<number | null>;
   #hasEnded = false;
-  /** The last size that was asked for. Two requests may overtake each other. */
+  /** The most recently requested size, tracked because resize calls can complete out of order. */
   #size: TerminalSize | undefined;
 
   constructor(parts: ProgramParts) {
     const { connection, hasTerminal } = parts;
     this.#parts = parts;
     this.input = new Writable({
-      // A program may end before its input does. If write() then failed, Node would drop the program's last output.
+      // The process may exit before its input ends. Bypass write(), whose failure would make Node discard the
+      // remaining output.
       write: (chunk, encoding, done) => connection._write(chunk, encoding, done),
       final: (done) => {
-        if (!hasTerminal) connection.end(); // the end of a terminal's input would end its output too
+        if (!hasTerminal) connection.end(); // closing a TTY's input would also close its output
         done();
       },
     });
     this.#status = this.#awaitEnd();
-    this.#status.catch(() => {}); // a client that has left does not ask for it
+    this.#status.catch(() => {}); // a disconnected client never awaits this
   }
 
   output(): AsyncIterable<OutputPiece> {
@@ -86,7 +87,7 @@ class EngineProgram implements ExecProcess {
     if (pid !== undefined) process.kill(pid, signal);
   }
 
-  /** Ends the program first, because it would take the connection's end for that of its input. */
+  /** Stops the process before disconnecting, since it would mistake the disconnect for EOF on stdin. */
   async leave(): Promise<void> {
     const { connection, clock } = this.#parts;
     try {
@@ -113,14 +114,14 @@ class EngineProgram implements ExecProcess {
     return Running ? null : ExitCode;
   }
 
-  /** Returns the program's pid on the host, or undefined once it has ended. */
+  /** Returns the process's host PID, or undefined once it has exited. */
   async #pid(): Promise<number | undefined> {
     if (this.#hasEnded) return undefined;
     const { Running, Pid } = await this.#stateWhen((state) => state.Pid > 0 || this.#hasEnded);
     return Running && Pid > 0 ? Pid : undefined;
   }
 
-  /** Returns the first state that `isReached`, or the last one if the engine takes too long. */
+  /** Polls until the state satisfies `isReached`. On timeout, returns the last state seen. */
   async #stateWhen(isReached: (state: Inspected) => boolean): Promise<Inspected> {
     const { api, path, clock } = this.#parts;
     let state: Inspected = { Running: false, Pid: 0, ExitCode: null };
@@ -132,7 +133,7 @@ class EngineProgram implements ExecProcess {
   }
 }
 
-/** Yields all that the engine has sent. An engine resets the connection of a program that has left some input unread. */
+/** Yields all output, tolerating the ECONNRESET that occurs when a process exits with unread input. */
 async function* chunksOf(connection: Duplex): AsyncIterable<Buffer> {
   try {
     yield* connection.iterator({ destroyOnReturn: false });

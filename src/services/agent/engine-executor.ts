@@ -13,7 +13,7 @@ import { execByEngine } from "./engine-exec.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
 
-/** How long an engine may take to create and start a container, in ms. Some storage drivers copy the whole image. */
+/** Timeout for creating and starting a container. Some storage drivers copy the entire image. */
 const startPatienceMs = 300_000;
 
 const Created = z.object({ Id: z.string() });
@@ -34,8 +34,8 @@ const EngineVolume = z.object({
 });
 
 /**
- * Runs tasks from images: by the Docker Engine that was added to weft, or else by Podman. The engine connects the containers to weft's
- * networks as it connects its other containers.
+ * Runs image-based tasks on the Docker Engine registered with weft, falling back to Podman. The engine
+ * attaches them to weft networks like any of its other containers.
  */
 export class EngineExecutor implements Executor {
   readonly #engines: HostEngines;
@@ -89,9 +89,11 @@ export class EngineExecutor implements Executor {
     const { docker } = this.#engines;
     const networks = task.container.Networks.map(({ Network }) => Network);
     await docker?.sync(networks);
-    // The task's end does not end these requests: the engine would go on, and leave a container that nobody looks for.
+    // Do not cancel these requests when the task stops. The engine would continue anyway and leave an
+    // orphaned container.
     const patience = AbortSignal.timeout(startPatienceMs);
-    // Docker would publish ports by a network of its own, and the answers to clients of the routing mesh would leave there.
+    // Have weft publish the ports. Docker would do so through its own network, and replies to routing mesh
+    // clients would then leave via that network.
     const DriverOpts = docker && { [publishOption]: "true", [nameOption]: task.name };
     const endpoints = task.container.Networks.map(({ Network, IPv4Address, IPv6Address }) => {
       const IPAMConfig =
@@ -137,7 +139,8 @@ export class EngineExecutor implements Executor {
 
   async prepareVolume(volume: VolumeCreate): Promise<void> {
     const api = this.#requireApi();
-    // Engines mount a volume only when a container starts. Podman does it with mount helpers, which weft cannot imitate.
+    // Engines mount a volume only at container start, so test the mount now. Podman uses mount helpers that
+    // weft cannot replicate.
     const { device, type } = volume.Options;
     if (device !== undefined && (api.name === "Docker" || type === "none"))
       await this.#volumes.tryMount(volume);
@@ -180,7 +183,10 @@ export class EngineExecutor implements Executor {
     };
   }
 
-  /** A container also gets the labels of its image, which may be a copy of a task. But only a task's name ends with the task's id. */
+  /**
+   * Lists task containers by label. The name must also end with the task ID, because other containers can
+   * inherit the label from an image committed from a task.
+   */
   async #labelled(label: string): Promise<z.infer<typeof Listed>> {
     if (this.#api === undefined && this.#hasBackends())
       throw new WeftError(
@@ -194,7 +200,7 @@ export class EngineExecutor implements Executor {
     );
   }
 
-  /** Whether containers of an engine serve as tasks. They go on without the engine's API, so its absence does not mean that they are gone. */
+  /** Whether any engine container is a service backend. They keep running even if the engine API is down. */
   #hasBackends(): boolean {
     return this.#controller
       .sandboxes()
@@ -204,7 +210,7 @@ export class EngineExecutor implements Executor {
       );
   }
 
-  /** Finds the sandbox by its network namespace, because each engine names its sandboxes in another way. */
+  /** Finds the sandbox by its network namespace, because each engine names sandboxes differently. */
   #endpointsOf(pid: number): readonly Endpoint[] {
     const inodeOf = (path: string) => statSync(path, { throwIfNoEntry: false })?.ino;
     const netns = inodeOf(`/proc/${pid}/ns/net`);
@@ -218,7 +224,7 @@ export class EngineExecutor implements Executor {
   }
 }
 
-/** Podman 4 tells of an image's health check only in its own API. */
+/** Reads an image's health check and volumes. Podman 4 reports health checks only in the libpod API. */
 async function imageDefaults(
   api: EngineApi,
   image: string,
@@ -232,7 +238,7 @@ async function imageDefaults(
   return { health: Healthcheck ?? Config?.Healthcheck, imageVolumes: Object.keys(Config?.Volumes ?? {}) };
 }
 
-/** Gives a named volume its options and labels. An engine keeps a volume that it has, and says nothing about other options. */
+/** Creates a volume and verifies its options, since engines silently reuse an existing volume. */
 async function createVolume(api: EngineApi, { Name, ...Volume }: VolumeCreate): Promise<void> {
   const answer = await api.post("/volumes/create", {
     Name,
@@ -240,7 +246,7 @@ async function createVolume(api: EngineApi, { Name, ...Volume }: VolumeCreate): 
     Labels: Volume.Labels,
   });
   const { Options } = EngineVolume.pick({ Options: true }).parse(JSON.parse(answer));
-  const { type, device, o } = Options; // Podman adds options of its own
+  const { type, device, o } = Options; // Podman adds its own options
   if (Object.keys(Volume.Options).length > 0 && !deepEqual({ type, device, o }, Volume.Options))
     throw new WeftError(
       "VOLUME_EXISTS",

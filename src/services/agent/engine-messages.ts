@@ -1,4 +1,5 @@
-// The messages about containers in the API of a Docker Engine (docs.docker.com/reference/api/engine). Podman serves the same API.
+// Container requests and responses in the Docker Engine API (docs.docker.com/reference/api/engine), which
+// Podman also implements.
 
 import { z } from "zod";
 import type { Mount, TaskContainer } from "../../api/index.ts";
@@ -6,7 +7,7 @@ import type { OutputPiece } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import type { OutputLine } from "./executor.ts";
 
-/** Returns the body of POST /containers/create. The container gets only its first network: Docker 24 and older take no more. */
+/** Builds the POST /containers/create body. Sets only the first network, a limit up to Docker 24. */
 export function containerConfig({ container, ports }: FilledTask) {
   const {
     Command,
@@ -54,7 +55,7 @@ export function containerConfig({ container, ports }: FilledTask) {
       Tty,
       OpenStdin,
     },
-    Entrypoint: Entrypoint?.length === 0 ? [""] : Entrypoint, // an empty list would mean the image's
+    Entrypoint: Entrypoint?.length === 0 ? [""] : Entrypoint, // [] would use the image's entrypoint
     ...(Args.length > 0 && { Cmd: Args }),
     Healthcheck: { Test: ["NONE"] }, // weft runs the check itself
     ExposedPorts: Object.fromEntries(Object.keys(PortBindings).map((key) => [key, {}])),
@@ -75,7 +76,7 @@ export function containerConfig({ container, ports }: FilledTask) {
   };
 }
 
-/** The engine creates a missing source of `Binds`, but not of `Mounts`. And only `Binds` take the options z and Z. */
+/** Splits mounts by API field. Unlike `Mounts`, `Binds` creates missing sources and accepts z and Z. */
 function mountsOf(mounts: readonly Mount[]) {
   const isStrict = ({ Type, CreateSource, Options }: Mount) =>
     Type === "bind" && !CreateSource && !Options.some((option) => option.toLowerCase() === "z");
@@ -98,7 +99,7 @@ function mountsOf(mounts: readonly Mount[]) {
   };
 }
 
-/** Only the drivers that write files take limits for them. They get weft's defaults. */
+/** Applies weft's default rotation limits, which only the file-based log drivers accept. */
 function logConfigOf({ Driver = "json-file", Options, MaxSize, MaxFile }: TaskContainer["LogConfig"]) {
   const [size, files] = ["json-file", "local"].includes(Driver)
     ? [MaxSize ?? 10 * 1024 * 1024, MaxFile ?? 3]
@@ -109,7 +110,7 @@ function logConfigOf({ Driver = "json-file", Options, MaxSize, MaxFile }: TaskCo
   };
 }
 
-/** The answer to GET /containers/ID/json, as far as weft reads it. */
+/** The fields that weft uses from the GET /containers/ID/json response. */
 export const InspectedContainer = z.object({
   Id: z.string(),
   Image: z.string(),
@@ -124,10 +125,10 @@ export const InspectedContainer = z.object({
 });
 export type InspectedContainer = z.infer<typeof InspectedContainer>;
 
-/** A frame of output begins with the number of its stream, three zeros, and its length in four bytes. */
+/** Size of a multiplexed frame header: the stream number, three zero bytes, and a 4-byte length. */
 const headerBytes = 8;
 
-/** Reads the answer to GET /containers/ID/logs with timestamps. The output of a terminal has lines, and other output has frames. */
+/** Parses a timestamped GET /containers/ID/logs response: plain lines with a TTY, otherwise frames. */
 export async function* outputLines(
   chunks: AsyncIterable<Buffer>,
   isTerminal: boolean,
@@ -148,7 +149,7 @@ export async function* outputLines(
   }
 }
 
-/** Reads the output of a program that the engine has started. Without a terminal, it has frames. */
+/** Reads the output of an exec process, demultiplexing stdout and stderr if there is no TTY. */
 export async function* outputPieces(
   chunks: AsyncIterable<Buffer>,
   isTerminal: boolean,

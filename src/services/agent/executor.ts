@@ -8,51 +8,53 @@ import type { FilledTask } from "../placeholders.ts";
 import type { LogLine, LogRequest, NodeVolume } from "../protocol.ts";
 import { ownTasks } from "./own-tasks.ts";
 
-/** Runs the containers of tasks. Each container has the task's id in a label, so an executor keeps no records of its own. */
+/** Runs task containers. Each is labeled with its task ID, so executors need no state of their own. */
 export interface Executor {
-  /** Returns the ids of the tasks that have a container. */
+  /** Returns the IDs of the tasks that have a container. */
   tasks(): Promise<readonly string[]>;
-  /** Returns a task's container, whether it runs or has ended. */
+  /** Returns a task's container, whether running or exited. */
   find(task: string): Promise<TaskContainer | undefined>;
-  /** Gets an image, unless the executor has it. */
+  /** Pulls an image if it is not already present. */
   pull(image: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void>;
   /** Returns the images that {@link pull} added and that no container uses. */
   unusedImages(): Promise<readonly UnusedImage[]>;
-  /** Creates a task's container and starts it. The task's secrets are among its mounts. After an error, there is no container. */
+  /** Creates and starts a task's container, removing it on failure. Secrets are passed in as mounts. */
   start(task: FilledTask): Promise<void>;
-  /** Returns the named volumes that the executor has. */
+  /** Lists the executor's named volumes. */
   volumes(): Promise<readonly StoredVolume[]>;
   /** Returns the names of the containers that mount a volume. */
   usersOf(volume: string): Promise<readonly string[]>;
-  /** Creates a volume if necessary, and checks that it can be mounted. Throws VOLUME_EXISTS and VOLUME_UNAVAILABLE. */
+  /**
+   * Creates a volume if necessary, and checks that it can be mounted. Throws VOLUME_EXISTS and
+   * VOLUME_UNAVAILABLE.
+   */
   prepareVolume(volume: VolumeCreate): Promise<void>;
 }
 
-/** A named volume of an executor. */
+/** A named volume managed by an executor. */
 export interface StoredVolume extends VolumeCreate {
   readonly Engine: NodeVolume["Engine"];
   readonly Driver: string;
   readonly Mountpoint: string;
 }
 
-/** The container of a task. */
 export interface TaskContainer extends Checked {
-  /** The id of its process on the host. Undefined if the container had ended when it was found. */
+  /** The host PID, or undefined if the container had already exited when it was looked up. */
   readonly pid: number | undefined;
-  /** The health check that the container's image brings. */
+  /** The health check defined by the container's image. */
   readonly health?: HealthCheck | undefined;
   /** The paths that the container's image declares with `VOLUME`. */
   readonly imageVolumes?: readonly string[] | undefined;
   /** Returns the container's endpoints on weft's networks. */
   endpoints(): readonly Endpoint[];
-  /** Resolves with the exit status when the command has ended, or with null if the status is unknown. */
+  /** Waits for the container to exit. Resolves with its exit code, or null if unknown. */
   wait(signal: AbortSignal): Promise<number | null>;
-  /** Whether the kernel's out-of-memory killer struck in the container. Call it after {@link wait}. */
+  /** Whether the OOM killer killed a process in the container. Call this after {@link wait}. */
   wasOomKilled(): Promise<boolean>;
-  /** Starts another program in the container for a client. It has a terminal if `terminal` is given. */
+  /** Starts an exec process in the container, with a TTY if `terminal` is set. */
   execAttached(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
   output(request: LogRequest, signal: AbortSignal): AsyncIterable<OutputLine>;
-  /** Sends the stop signal, and SIGKILL after the grace period. Does nothing if the command has ended. */
+  /** Sends the stop signal, then SIGKILL after the grace period. Does nothing if already exited. */
   stop(signal: AbortSignal): Promise<void>;
   remove(): Promise<void>;
 }
@@ -60,18 +62,21 @@ export interface TaskContainer extends Checked {
 /** A line of a container's output. */
 export type OutputLine = Omit<LogLine, "Task">;
 
-/** A host's executors: `runtime` runs tasks as `weft run` does, and `engine` gives them to Docker or Podman. */
+/** A host's executors. `runtime` runs tasks like `weft run`; `engine` delegates to Docker or Podman. */
 export interface Executors {
   readonly runtime: Executor & { has(task: string): boolean };
   readonly engine: Executor & { readonly isAdded: boolean };
 }
 
-/** Returns the executor that runs a task. An engine gets the tasks with images, except those that ran before it was added. */
+/** Picks a task's executor. Image-based tasks use the engine, unless they started before it was added. */
 export function executorFor({ runtime, engine }: Executors, { id, container }: FilledTask): Executor {
   return container.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
 }
 
-/** Returns the names of the volumes whose files stay behind if another executor takes this node's tasks. Those with options are mounts. */
+/**
+ * Returns the task volumes whose data would be left behind if this node switched executors. Volumes with a
+ * `device` option are excluded because their data lives elsewhere.
+ */
 export function volumesOfTasks(records: NodeRecords): readonly string[] {
   const names = ownTasks(records)
     .flatMap(({ container: { Command } }) => (Command.Image === undefined ? [] : Command.Mounts))

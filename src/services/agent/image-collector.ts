@@ -5,24 +5,24 @@ import { isImageRetained } from "../routes.ts";
 import { ownTasks } from "./own-tasks.ts";
 import type { TaskContext } from "./task-life.ts";
 
-/** How often a node collects images, and how soon it retries after a failure. */
+/** The image garbage collection interval, and the maximum retry delay after a failure. */
 export const collectionPace: Pace = { pauseMs: 300_000, longestPauseMs: 30_000 };
-/** How long an image stays after nothing needs it, so that removing and redeploying a stack does not pull it again. */
+/** How long to keep an unused image, so that redeploying a removed stack does not pull it again. */
 const gracePeriodMs = 3_600_000;
 
 type CollectorContext = Pick<TaskContext, "node" | "executor" | "clock" | "pulls">;
 
-/** Removes the images that one executor pulled for tasks once no container, task or service needs them. */
+/** Garbage-collects images that an executor pulled once no container, task or service needs them. */
 export class ImageCollector {
   readonly #context: CollectorContext;
-  /** Monotonic times by image ID. They are not persisted, because a restart merely extends the grace period. */
+  /** When each image became unused (monotonic). Not persisted: a restart just extends the grace period. */
   #unneededSince = new Map<string, number>();
 
   constructor(context: CollectorContext) {
     this.#context = context;
   }
 
-  /** Runs one pass. Throws the errors of the executor and the manager. */
+  /** Runs one collection pass. Propagates executor and manager errors. */
   async collect(): Promise<void> {
     const { executor, clock } = this.#context;
     const now = clock.monotonic();
@@ -52,8 +52,9 @@ export class ImageCollector {
   }
 
   /**
-   * Takes the pull lock of each name, so that a new task either prevents the removal or pulls the image again after it. The names must
-   * be sorted, because the collectors of both executors share the locks.
+   * Takes the pull lock for each name, so that a new task either prevents the removal or re-pulls the image
+   * afterward. The names must be sorted to avoid a deadlock, because both executors' collectors share the
+   * locks.
    */
   async #remove(image: UnusedImage, [name, ...rest]: readonly string[]): Promise<void> {
     const { node, pulls } = this.#context;

@@ -4,10 +4,10 @@ import { type TaskRecord, taskKey, taskTable, templateTable } from "../records.t
 
 type Records = Pick<NodeRecords, "all" | "get" | "own" | "member" | "isClone">;
 
-/** Each task's life looks at its task after each change of the node's records. */
+/** Cached because every task runner rereads its task whenever the node's records change. */
 const filled = new WeakMap<TaskRecord, FilledTask>();
 
-/** Returns one of this host's tasks. A clone has none. */
+/** Looks up a task assigned to this node. A cloned node has no tasks. */
 export function ownTask(records: Records, id: string): FilledTask | undefined {
   const task = records.isClone
     ? undefined
@@ -15,12 +15,12 @@ export function ownTask(records: Records, id: string): FilledTask | undefined {
   return task && fill(records, task);
 }
 
-/** Returns the tasks that the records give to this node, also ended ones. */
+/** Returns all tasks assigned to this node, including finished ones. */
 export function ownTasks(records: Records): readonly FilledTask[] {
   return [...records.all(taskTable).values()].flatMap((task) => fill(records, task) ?? []);
 }
 
-/** A manager sends a task's template in the same message as the task. */
+/** Expands a task from its template, which the manager sends in the same message as the task. */
 function fill(records: Records, task: TaskRecord): FilledTask | undefined {
   const template = records.get(templateTable, task.spec.template);
   if (template === undefined) return undefined;

@@ -24,7 +24,6 @@ import type { FilledTask } from "../placeholders.ts";
 import { virtualIdOf, virtualTable } from "../records.ts";
 import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
 
-/** The parts of a daemon that {@link RuntimeExecutor} uses. */
 export interface RuntimeExecutorInit {
   readonly manager: ContainerManager;
   readonly registry: ContainerRegistry;
@@ -35,11 +34,11 @@ export interface RuntimeExecutorInit {
   readonly records: Pick<NodeRecords, "all">;
 }
 
-/** Why weft's own containers with NET_ADMIN cannot have a port of the routing mesh. */
+/** Error message for a task on the built-in runtime that has both NET_ADMIN and a routing mesh port. */
 export const noMeshWithNetAdmin =
   "a task with NET_ADMIN cannot answer through the routing mesh, because it has a user namespace of its own: publish with mode=host";
 
-/** Runs tasks as `weft run` runs commands. */
+/** Runs tasks on weft's built-in runtime, the same way as `weft run`. */
 export class RuntimeExecutor implements Executor {
   readonly #init: RuntimeExecutorInit;
 
@@ -51,7 +50,7 @@ export class RuntimeExecutor implements Executor {
     return this.#containers().flatMap(({ config }) => config.Labels[taskLabel] ?? []);
   }
 
-  /** Whether a task has a container of this executor. */
+  /** Whether this executor has a container for the task. */
   has(task: string): boolean {
     return this.#containerOf(task) !== undefined;
   }
@@ -60,7 +59,7 @@ export class RuntimeExecutor implements Executor {
     return this.#containers().find(({ config }) => config.Labels[taskLabel] === task);
   }
 
-  /** The sandbox of an engine's task has the task's label too, but no command. */
+  /** Excludes the sandboxes of engine-run tasks, which have the task label but no command. */
   #containers(): readonly ContainerRecord[] {
     return [...this.#init.registry.all()].filter(({ config }) => config.Command !== undefined);
   }
@@ -139,7 +138,7 @@ export class RuntimeExecutor implements Executor {
   }
 }
 
-/** Returns the request of `weft run` for a task. */
+/** Converts a task to the equivalent `weft run` request. */
 export function containerRequest({
   name,
   container,
@@ -149,7 +148,7 @@ export function containerRequest({
     ({ HostAddress, Published, Target, Protocol }) =>
       `${selectorPrefix(HostAddress)}${Published}:${Target}/${Protocol}`,
   );
-  const NetworkMode = container.NetworkMode === "bridge" ? "" : container.NetworkMode; // a sandbox is on `bridge` by default
-  const Health = { Args: [] }; // the task's life runs the check, and acts on it
+  const NetworkMode = container.NetworkMode === "bridge" ? "" : container.NetworkMode; // `bridge` is already the default
+  const Health = { Args: [] }; // the task runner handles health checks itself
   return ContainerCreate.parse({ ...container, Name: name, NetworkMode, Ports, Health });
 }

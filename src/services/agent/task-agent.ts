@@ -31,7 +31,6 @@ import { liveTask, type TaskContext } from "./task-life.ts";
 import { taskLogs } from "./task-logs.ts";
 import { nodeVolumes } from "./task-storage.ts";
 
-/** The parts of a daemon that {@link TaskAgent} uses. */
 export interface TaskAgentInit {
   readonly node: TaskContext["node"] & Pick<ClusterNode, "questions">;
   readonly executors: Executors;
@@ -39,22 +38,22 @@ export interface TaskAgentInit {
   readonly addressesOf: TaskContext["addressesOf"];
   readonly onRun?: TaskContext["onRun"];
   readonly listenersIn?: TaskContext["listenersIn"];
-  /** Default: looks in /proc. */
+  /** Defaults to checking /proc. */
   readonly processExists?: (pid: number) => boolean;
   readonly clock: Clock;
   readonly jobs: Jobs;
 }
 
-/** The pauses before something that failed is tried again. Users wait for it, so they stay short. */
+/** Retry backoff, kept short because users are waiting on these operations. */
 const pace = { pauseMs: 500, longestPauseMs: 1500 };
-/** After so many errors in quick succession, as when its engine is dead, a task has failed. Its container is removed later. */
+/** Consecutive errors (e.g. a dead engine) before a task is marked failed. Cleanup keeps retrying. */
 const mostFailures = 20;
-/** A task's life takes long. So an attempt that goes on for this time, in ms, counts as a success. */
+/** Tasks are long-running, so an attempt that lasts this long counts as a success. */
 const recoveredMs = 20_000;
-/** How long a host shutdown waits for writers to stop, and then for a manager to receive the reports, in ms. */
+/** Host shutdown timeouts: for stateful tasks to stop, then for a manager to receive their status. */
 const shutdownMs = { stop: 60_000, report: 3000 } as const;
 
-/** Runs this host's tasks of services; task-life.ts has the steps. It works without a manager too, and reports later. */
+/** Runs this node's service tasks (see task-life.ts). Queues status reports while managers are down. */
 export class TaskAgent {
   readonly #init: TaskAgentInit;
   readonly #closing = new AbortController();
@@ -64,9 +63,9 @@ export class TaskAgent {
   readonly #starts = new ConcurrencyLimit(8);
   readonly #pulls = new KeyedLock();
   readonly #lock = new KeyedLock();
-  /** The tasks whose life this agent follows, each with its last report. */
+  /** The tasks that this agent manages, each with its latest status report. */
   readonly #tasks = new Map<string, TaskReport | undefined>();
-  /** The reports that no manager has confirmed yet, by task. */
+  /** Reports not yet acknowledged by a manager, keyed by task ID. */
   readonly #unsent = new Map<string, TaskReport>();
 
   constructor(init: TaskAgentInit) {
@@ -76,7 +75,7 @@ export class TaskAgent {
     this.#reportJob = this.#jobs.add("reports of tasks");
   }
 
-  /** Follows the managers' records until {@link close}. */
+  /** Watches this node's task assignments and acts on them until {@link close}. */
   start(): void {
     const { node, executors, secretFiles } = this.#init;
     const { signal } = this.#closing;
@@ -84,11 +83,12 @@ export class TaskAgent {
     node.questions.answer(volumesQuestion, ({ names }) => nodeVolumes(executors, names));
     const update = () => {
       for (const task of ownTasks(node.records)) this.#follow(task.id, executorFor(executors, task));
-      for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager has older states
+      for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager may be stale
     };
     signal.addEventListener("abort", node.records.changes.subscribe(update));
     update();
-    // Records may have gone just before the last daemon ended. A host without a cluster leaves the engines alone.
+    // Clean up after tasks deleted just before the previous daemon exited. Engine containers are left alone
+    // unless the host is in a cluster.
     for (const id of secretFiles.tasks()) if (ownTask(node.records, id) === undefined) secretFiles.remove(id);
     const { runtime, engine } = executors;
     for (const executor of node.records.member !== undefined && engine.isAdded
@@ -104,8 +104,9 @@ export class TaskAgent {
   }
 
   /**
-   * Stops the tasks that write persistent data, and reports that. Call it before announcing a host shutdown: afterward the node can no
-   * longer confirm that they have stopped, so their replacements would have to wait for its return.
+   * Stops the tasks that write persistent data and reports their status. Call this before announcing a host
+   * shutdown. After that, the node cannot confirm that they stopped, so their replacements would have to wait
+   * for it to return.
    */
   async stopWriters(): Promise<void> {
     const { node, clock } = this.#init;
@@ -121,7 +122,7 @@ export class TaskAgent {
     );
   }
 
-  /** Stops following. The tasks go on. */
+  /** Stops the agent. The tasks keep running. */
   close(): void {
     this.#closing.abort();
   }
@@ -131,7 +132,7 @@ export class TaskAgent {
     this.#tasks.set(Task, undefined);
     const report = (status: Omit<TaskReport, "Task">) => {
       const last = this.#tasks.get(Task);
-      // Anybody can give a container the label of a task, with any text.
+      // Validate the ID, since anyone can set the task label on a container.
       if (isId(Task) && (last === undefined || !isTerminal(last.State)))
         this.#report({ Task, ...status, Message: status.Message.slice(0, longestMessage) });
       else if (last?.IsUnconfirmed && isTerminal(status.State) && !status.IsUnconfirmed)
@@ -160,12 +161,13 @@ export class TaskAgent {
     };
     const live = async () => {
       const ended = new AbortController();
-      if (job.failure !== undefined) clock.sleep(recoveredMs, ended.signal).then(recover, () => {}); // the attempt has ended before
+      if (job.failure !== undefined) clock.sleep(recoveredMs, ended.signal).then(recover, () => {}); // the attempt ended first
       try {
         await liveTask(context, Task);
       } catch (error) {
         failures = isManagerAway(error) ? 0 : failures + 1;
-        // Containers can outlive their engine's API, so only a process that is gone proves that the task has stopped.
+        // Containers can outlive the engine API, so a task is confirmed stopped only once its process is
+        // gone.
         const hasExited = pid !== undefined && !processExists(pid);
         if (hasExited && context.hostShutdown.aborted) report({ State: "shutdown", Message: "" });
         if (failures >= mostFailures)
@@ -178,7 +180,7 @@ export class TaskAgent {
     void job.retry(pace, live).then(() => this.#tasks.delete(Task));
   }
 
-  /** Tells the managers how a task is, unless they know. Reports that come during a request share the next request. */
+  /** Reports a task's status if it is new to the managers. Reports made during an RPC are batched. */
   #report(report: TaskReport): void {
     const known = ownTask(this.#init.node.records, report.Task);
     if (known === undefined) return;

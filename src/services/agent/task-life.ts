@@ -34,10 +34,9 @@ import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
 import { prepareMounts, unmountedVolumes } from "./task-storage.ts";
 
-/** How a task is. */
 type Status = Omit<TaskReport, "Task">;
 
-/** What the life of one task needs. */
+/** Dependencies for running one task. */
 export interface TaskContext {
   readonly node: Pick<ClusterNode, "records" | "managers"> & {
     readonly networks: Pick<ClusterNode["networks"], "catchUp">;
@@ -46,33 +45,33 @@ export interface TaskContext {
   readonly executor: Executor;
   readonly addressesOf: AddressesOf;
   readonly clock: Clock;
-  /** Limits how many tasks of the host start at a time. */
+  /** Limits concurrent task starts on this host. */
   readonly starts: ConcurrencyLimit;
-  /** Held while an image is pulled or garbage-collected, by its canonical name. */
+  /** Held while an image is being pulled or garbage-collected. Keyed by canonical image name. */
   readonly pulls: KeyedLock;
-  /** Called with the process of a running task, also if an earlier daemon has started it. */
+  /** Called with the PID of a running task, even if a previous daemon started it. */
   readonly onRun?: ((task: FilledTask, pid: number) => void) | undefined;
-  /** Default: the kernel's. */
+  /** Lists a namespace's listening sockets. Defaults to querying the kernel. */
   readonly listenersIn?: typeof listenersIn | undefined;
-  /** Tells the managers, as soon as a manager answers. */
+  /** Queues a status report, which is sent as soon as a manager is reachable. */
   readonly report: (status: Status) => void;
-  /** Fires when the daemon ends. The container goes on then. */
+  /** Aborted on daemon shutdown. The container keeps running. */
   readonly signal: AbortSignal;
-  /** Fires when the host shuts down. Tasks that write persistent data stop then. */
+  /** Aborted on host shutdown, which stops tasks that write persistent data. */
   readonly hostShutdown: AbortSignal;
 }
 
-/** How long a task goes on after it has left its service, in ms. The other hosts hear of it meanwhile, and short requests end. */
+/** Drain period, which lets other nodes learn of the backend's removal and short requests finish. */
 const drainMs = 2000;
-/** How often a starting task is looked at, and how long weft waits for its networks and ports, in ms. */
+/** Polling interval and timeout for a starting task's networks and ports to become ready. */
 const checkStartEveryMs = 100;
 const readyWithinMs = 30_000;
-/** How often a task's listeners are looked at after its start, in ms: while one is missing, and otherwise. */
+/** How often to recheck a task's listening ports, depending on whether any is missing. */
 const checkListenersEveryMs = { missing: 2000, present: 60_000 } as const;
 
 /**
- * Takes a task from its start to the removal of its container. Each step first looks at what exists, so the caller can call this
- * function again after an error or a crash. A container whose task has no record is stopped and removed.
+ * Drives a task's lifecycle from start to container removal. Every step is idempotent, so this can be called
+ * again after an error or crash. A container with no task record is stopped and removed.
  */
 export async function liveTask(context: TaskContext, id: string): Promise<void> {
   const { node, executor, signal, hostShutdown } = context;
@@ -97,7 +96,7 @@ export async function liveTask(context: TaskContext, id: string): Promise<void> 
     }
   }
 
-  if (end.State === "rejected") context.report(end); // now, because its engine may not answer the next question
+  if (end.State === "rejected") context.report(end); // report now, in case the next engine call fails too
   const container = await executor.find(id);
   if (container?.pid !== undefined) {
     await drain(context, container);
@@ -106,20 +105,22 @@ export async function liveTask(context: TaskContext, id: string): Promise<void> 
   context.secretFiles.remove(id);
   context.report(end);
 
-  await until(context, () => record() === undefined, signal); // until then, users can read the container's output
+  await until(context, () => record() === undefined, signal); // keep the logs readable until the record is deleted
   if (container !== undefined) await container.remove();
 }
 
-/** Starts a task unless it runs already, and lets it take connections once it is ready. Returns how the task has ended by itself. */
+/** Starts a task if needed and routes traffic to it once ready. Returns when it exits or fails. */
 async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<Status> {
   const { executor } = context;
-  // A previous daemon may have started the container. Such a task must not be rejected, because that means that it never ran.
+  // A previous daemon may have started the container. In that case the task must not be marked rejected,
+  // which would imply that it never ran.
   const hasStarted = task.status.state === "ready" && (await executor.find(task.id)) !== undefined;
   if (isBeingPrepared(task) && !hasStarted) {
     try {
       await prepareAndStart(context, task, signal);
     } catch (error) {
-      // Neither is the task's fault. A node with a full disk says so, and the manager gives the task to another node.
+      // These errors are not the task's fault. A node with a full disk reports it, and the manager
+      // reschedules the task.
       if (isManagerAway(error) || isWeftError(error, "DISK_FULL") || signal.aborted) throw error;
       return { State: "rejected", Message: messageOf(error) };
     }
@@ -135,7 +136,7 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
   return Promise.race([exited, broken]);
 }
 
-/** Does everything that can fail or take long, waits until the managers have stopped any predecessor, and starts the container. */
+/** Does all slow or fallible setup first, waits for any predecessor to stop, then starts the container. */
 async function prepareAndStart(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<void> {
   const { node, executor, starts, report } = context;
   if (task.status.state !== "ready") report({ State: "preparing", Message: "" });
@@ -161,7 +162,7 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
   });
 }
 
-/** Gets a task's image. A slow registry holds up only the tasks with this image, and none that should end. */
+/** Pulls a task's image. A slow registry blocks only tasks using that image, and never their shutdown. */
 async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTask, signal: AbortSignal) {
   const { Image } = task.container.Command;
   if (Image === undefined) return;
@@ -185,7 +186,7 @@ async function untilExit(container: TaskContainer, signal: AbortSignal): Promise
   return { State: "failed", Message: `exited with code ${code}${cause}` };
 }
 
-/** Keeps a running container among its service's backends while it is healthy. Returns why it is not. */
+/** Keeps a container in its service's backend pool while it is healthy. Returns the failure reason. */
 async function whileHealthy(
   context: TaskContext,
   task: FilledTask,
@@ -214,8 +215,8 @@ async function whileHealthy(
 }
 
 /**
- * Waits until a server listens on its published ports. One that never does still runs in the end, unless it has to replace a task that
- * listens. Then it takes no connections, and its update has failed.
+ * Waits until the task listens on its published ports. After a timeout it counts as running anyway, unless it
+ * is replacing a task that does listen. In that case it receives no traffic and the update fails.
  */
 async function untilListening(
   context: TaskContext,
@@ -233,7 +234,7 @@ async function untilListening(
     if (isReady || (isLate && isExcused)) return;
     if (isLate) report({ State: "starting", Message, IsUnreachable: true });
     else if (!isSilent && waitedMs >= checkListenersEveryMs.missing) report({ State: "starting", Message });
-    // A server that takes long is looked at less often.
+    // Poll less often for servers that are slow to start.
     await clock.sleep(
       isLate ? checkListenersEveryMs.missing : checkStartEveryMs * (waitedMs < 10_000 ? 1 : 5),
       signal,
@@ -246,7 +247,8 @@ function checkListeners(context: TaskContext, task: FilledTask, container: TaskC
   const ports = portsOf(context, task);
   const endpoints = container.endpoints();
   const { why, closed, isReady, isSilent } = deafness(ports, endpoints, listeners);
-  // A container loses its endpoints before weft hears of its end. If it counted as ready, an update would stop its predecessor.
+  // An exiting container loses its endpoints before weft sees the exit. Treating it as ready would let a
+  // rolling update stop its predecessor.
   const isGone = ports.length > 0 && endpoints.length === 0;
   const Listeners = { checked: digestOf(ports), closed: closed.slice(0, mostClosed) };
   return {
@@ -257,7 +259,7 @@ function checkListeners(context: TaskContext, task: FilledTask, container: TaskC
   };
 }
 
-/** Lets the other tasks find a container that is not ready yet. One that an earlier daemon has found ready stays so. */
+/** Makes a starting container discoverable by other tasks. Existing backends are left unchanged. */
 async function joinPeers(task: FilledTask, container: TaskContainer): Promise<void> {
   for (const endpoint of container.endpoints()) {
     if (endpoint.record().join?.backend !== undefined) continue;
@@ -266,7 +268,7 @@ async function joinPeers(task: FilledTask, container: TaskContainer): Promise<vo
   }
 }
 
-/** Makes a container a backend of its service, and follows the node's weight. Rejects when `signal` fires. */
+/** Registers a container as a service backend and tracks the node's weight. Rejects on abort. */
 async function takeConnections(
   context: TaskContext,
   task: FilledTask,
@@ -291,7 +293,7 @@ async function takeConnections(
   }
 }
 
-/** Reports that a task runs, and whether it listens on its published ports, until a condition holds. Rejects when `signal` fires. */
+/** Reports the task as running, with its listener status, until `isOver` is true. Rejects on abort. */
 async function reportRunning(
   context: TaskContext,
   task: FilledTask,
@@ -314,7 +316,7 @@ async function reportRunning(
   } while (!isOver());
 }
 
-/** Takes a container out of its service's names and slots, and waits until no client chooses it any more. */
+/** Removes a container from DNS and load balancing, then waits for clients to stop selecting it. */
 async function drain({ node, clock, signal }: TaskContext, container: TaskContainer): Promise<void> {
   const services: VirtualService[] = [];
   for (const endpoint of container.endpoints()) {
@@ -323,7 +325,7 @@ async function drain({ node, clock, signal }: TaskContext, container: TaskContai
     await endpoint.setBackend({ ...backend, weight: 0 });
     services.push(...[...node.records.all(virtualTable).values()].filter(({ id }) => id === backend.service));
   }
-  // Without a VIP, clients may use the task's own address for as long as a DNS answer is valid.
+  // Without a VIP, clients may keep using the task's address until the DNS TTL expires.
   const cachedMs = services.some(({ vips }) => vips.length === 0) ? ttlSeconds * 1000 : 0;
   if (services.length > 0) await clock.sleep(drainMs + cachedMs, signal);
 }
@@ -332,7 +334,7 @@ function portsOf({ node }: TaskContext, task: FilledTask) {
   return publishedPorts(node.records.all(virtualTable).values(), task);
 }
 
-/** Resolves when the node's records fulfil a condition. Rejects when `signal` fires. */
+/** Waits for `condition`, rechecking it whenever the node's records change. Rejects on abort. */
 function until(
   { node, hostShutdown }: TaskContext,
   condition: () => boolean,

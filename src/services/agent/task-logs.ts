@@ -7,14 +7,13 @@ import { isBeingPrepared } from "../records.ts";
 import { type Executors, executorFor } from "./executor.ts";
 import { ownTasks } from "./own-tasks.ts";
 
-/** The parts of a daemon that {@link taskLogs} uses. */
 export interface TaskLogsParts {
   readonly records: NodeRecords;
   readonly executors: Executors;
   readonly clock: Clock;
 }
 
-/** Answers `weft service logs` with the output of this host's tasks. A reader that follows gets that of later tasks too. */
+/** RPC handler for `weft service logs` on this node. Follow mode also picks up tasks started later. */
 export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
   const { records } = parts;
   return async (request, signal, send) => {
@@ -29,7 +28,7 @@ export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
         if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
         sending.set(
           task.id,
-          sendOutput(task).catch(() => {}), // the reader or its manager is gone
+          sendOutput(task).catch(() => {}), // client or manager disconnected
         );
       }
     };

@@ -1,12 +1,12 @@
 import { type IpAddress, WeftError } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 
-/** Returns the host's present addresses that a port's `HostAddress` chooses. */
+/** Returns the current host addresses that match a port's `HostAddress` selector. */
 export type AddressesOf = (selector: string) => readonly IpAddress[];
 
 /**
- * Returns a task whose ports of mode `host` name this host's addresses, in place of interfaces and subnets. Throws
- * HOST_ADDRESS_MISSING, because a running container cannot get the port later.
+ * Resolves the interface and subnet selectors in a task's host-mode ports to concrete addresses. Throws
+ * HOST_ADDRESS_MISSING if none match, because ports cannot be added to a running container.
  */
 export function withHostAddresses(task: FilledTask, addressesOf: AddressesOf): FilledTask {
   const ports = task.ports.flatMap((port) => {

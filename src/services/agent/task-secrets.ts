@@ -3,7 +3,7 @@ import type { SecretFiles } from "../../secrets/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import { fetchSecret } from "../routes.ts";
 
-/** Gets a task's secrets and configs from a manager. Returns the task with their files among its mounts. Throws the manager's errors. */
+/** Fetches a task's secrets and configs from a manager and adds them as mounts. Propagates RPC errors. */
 export async function withSecrets(
   task: FilledTask,
   managers: Pick<ClusterNode["managers"], "call">,

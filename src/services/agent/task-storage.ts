@@ -1,4 +1,4 @@
-// The node's side of persistent data: what a task's mounts really are, and which volumes the node has.
+// Node-side handling of persistent data: classifies a task's mounts and lists the node's volumes.
 
 import { opendirSync, statSync } from "node:fs";
 import { stat } from "node:fs/promises";
@@ -12,8 +12,9 @@ import { mayPersistWrites, volumeKind } from "../storage.ts";
 import type { Executor, Executors, StoredVolume } from "./executor.ts";
 
 /**
- * Checks that a task's mounts will work, creates its new volumes, and returns the kind of each mount. Throws INVALID_OPTION for a
- * missing host path, VOLUME_NOT_FOUND for a bound volume that has disappeared, and the executor's errors.
+ * Checks that a task's mounts will work, creates its new volumes, and returns the kind of each mount. Throws
+ * INVALID_OPTION for a missing host path, VOLUME_NOT_FOUND for a bound volume that has disappeared, and the
+ * executor's errors.
  */
 export async function prepareMounts(
   { container, spec }: FilledTask,
@@ -65,12 +66,12 @@ async function isDirectory(what: string, path: string, isCreatedAtStart = false)
   }
 }
 
-/** Volume plugins exist to attach remote storage. */
+/** Assumes that any non-local volume driver provides network storage. */
 function kindOfVolume(volume: StoredVolume): StorageKind {
   return volume.Driver === "local" ? volumeKind(volume) : "network";
 }
 
-/** Lists the image's `VOLUME` paths that get an anonymous volume, for a report. Mounting a parent directory does not prevent that. */
+/** Lists the image's `VOLUME` paths that get an anonymous volume, even if a parent path is mounted. */
 export function unmountedVolumes(
   { container }: FilledTask,
   declared: readonly string[] = [],
@@ -80,7 +81,7 @@ export function unmountedVolumes(
   return paths.length === 0 ? undefined : paths.join(", ").slice(0, longestMessage);
 }
 
-/** Returns this node's volumes in all executors. With `names`, returns only those, and does not look up their users. */
+/** Lists this node's volumes across executors. `names` filters the list and skips the `UsedBy` lookup. */
 export async function nodeVolumes(
   { runtime, engine }: Executors,
   names: readonly string[] | undefined,
@@ -114,6 +115,6 @@ function contentOf({ Driver, Options, Mountpoint }: StoredVolume): Pick<NodeVolu
     directory.closeSync();
     return { IsEmpty: first === null, Created: statSync(Mountpoint).birthtimeMs };
   } catch {
-    return { IsEmpty: false }; // when in doubt, it has data
+    return { IsEmpty: false }; // assume that it has data
   }
 }

@@ -19,19 +19,19 @@ import type { DueSlots } from "./task-board.ts";
 import type { TaskChange, TaskIndex } from "./task-index.ts";
 import { wholeService } from "./update.ts";
 
-/** The limits of one decision. */
+/** Size limits for one orchestration pass. */
 export interface Slice {
   readonly slots: number;
-  /** A service's placement looks at each node. So many looks may one decision have. */
+  /** Maximum node evaluations per pass. Placing a service evaluates every node. */
   readonly looksAtNodes: number;
-  /** How many of the tasks that wait for the same thing get another try at once. If that changes one, the next ones follow. */
+  /** How many tasks blocked for the same reason to retry per batch. More follow if any progresses. */
   readonly retries: number;
 }
 
-/** Such a decision takes about 25 ms. */
+/** A pass of this size takes about 25 ms. */
 export const usualSlice: Slice = { slots: 250, looksAtNodes: 20_000, retries: 50 };
 
-/** A time at which a decision about a slot is due, in ms since 1970. */
+/** A timer that requeues a slot at `time`, in Unix ms. */
 interface Alarm {
   readonly time: number;
   readonly service: Id;
@@ -39,35 +39,36 @@ interface Alarm {
 }
 
 /**
- * Knows the slots about which the orchestrator has to decide, because something has happened since its last decision about them:
+ * The orchestrator's work queue of slots that need reconciling:
  *
- * - A task's change concerns its slot.
- * - A service's change concerns its slots.
- * - A node's change concerns the slots of its tasks, and its slot in each service of mode `global`.
- * - A change of a node, of the nodes' load, or of where volumes are and who shares them concerns the tasks that no node could take.
- * - A time has come that the last decision has named. These times depend on the heartbeat timeout, so its change concerns all slots.
+ * - A task change queues its slot.
+ * - A service change queues all of its slots.
+ * - A node change queues its tasks' slots, and its slot in every global service.
+ * - A change to nodes, load, or volume location or sharing queues unschedulable tasks.
+ * - An expired timer queues its slot. Timers depend on the heartbeat timeout, so changing it queues every
+ *   slot.
  *
- * A new agenda has all slots due, so the store need not keep the agenda.
+ * A new queue starts with every slot queued, so it does not need to be persisted.
  */
 export class Agenda {
   readonly #store: Store;
   readonly #index: TaskIndex;
   readonly #slice: Slice;
   readonly #stops: readonly Unsubscribe[];
-  /** The slots that are due, in the order in which that has happened. */
+  /** Queued slots, in FIFO order. */
   readonly #due = new SlotMap<true>();
-  /** The alarm of each slot. The heap also has the alarms that later ones have replaced. */
+  /** Each slot's current timer. The heap also contains superseded timers. */
   readonly #alarms = new SlotMap<Alarm>();
   readonly #byTime = new Heap<Alarm>((a, b) => a.time - b.time);
-  /** The slots with a task that no node could take; see Slot.waitsFor. Those of mode `global` each wait for another node. */
+  /** Slots with an unschedulable task; see Slot.waitsFor. A global slot waits for its own node. */
   readonly #unplaced = new SlotMap<string>();
-  /** The nodes whose load or whose records have changed since the last decision. */
+  /** Nodes whose load or records have changed since the last pass. */
   readonly #changedNodes = new Set<Id>();
-  /** The services in which a further try has changed a task. */
+  /** Services whose unschedulable tasks should be retried. */
   readonly #retried = new Set<Id>();
   readonly #globalServices = new Set<Id>();
 
-  /** Follows the store until {@link close}. */
+  /** Watches the store until {@link close}. */
   constructor(store: Store, index: TaskIndex, slice: Slice) {
     this.#store = store;
     this.#index = index;
@@ -96,14 +97,14 @@ export class Agenda {
     for (const stop of this.#stops) stop();
   }
 
-  /** Returns when the next decision is due, in ms since 1970: `now` or earlier if one is due already, and Infinity if none is planned. */
+  /** Returns when the next pass is due, in Unix ms: `now` if work is queued, or Infinity if idle. */
   nextDecision(now: number): number {
     this.#ringAlarms(now);
     this.#retryUnplaced();
     return this.#due.services.length > 0 ? now : (this.#byTime.least?.time ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Returns a slice of the slots that are due, and forgets them. It does not read the store, so a transaction may call it. */
+  /** Dequeues a batch of slots. Does not read the store, so it is safe to call in a transaction. */
   take(now: number): readonly DueSlots[] {
     this.nextDecision(now);
     const { slots, looksAtNodes } = this.#slice;
@@ -121,12 +122,12 @@ export class Agenda {
     return taken;
   }
 
-  /** Takes back the slots of a decision that has failed. It may have been written all the same. */
+  /** Requeues the slots of a failed pass, which may or may not have been committed. */
   putBack(taken: readonly DueSlots[]): void {
     for (const { service, keys } of taken) for (const key of keys) this.#due.set(service, key, true);
   }
 
-  /** Notes what a written decision about a slot waits for. */
+  /** Records a slot's next timer and blocking reason after a committed pass. */
   note(slot: Slot): void {
     const { serviceId: service, key, due: time } = slot;
     const waitedFor = this.#unplaced.of(service).get(key);
@@ -165,7 +166,7 @@ export class Agenda {
     this.#retried.clear();
   }
 
-  /** Templates may be all that is left of a service. */
+  /** Queues every service, including removed ones that still have templates. */
   #onAll(): void {
     const ofTemplates = templateTable.list(this.#store).map(({ service }) => service);
     for (const id of new Set([
@@ -180,7 +181,7 @@ export class Agenda {
     if (task === undefined) return;
     this.#due.set(task.service, slotKey(task), true);
     if (loadOf(before) === loadOf(after)) return;
-    // A new task also ends the count of its predecessors; see ServiceSpread.
+    // A new task also stops its predecessors from being counted; see ServiceSpread.
     for (const { node } of [task, ...(this.#index.slotsOf(task.service).get(slotKey(task)) ?? [])])
       if (node !== undefined) this.#changedNodes.add(node);
   }
@@ -205,7 +206,7 @@ export class Agenda {
   }
 }
 
-/** Returns up to `count` of the slots that wait for each thing. */
+/** Returns up to `count` slots for each blocking reason. */
 function someOfEach(waiting: ReadonlyMap<SlotKey, string>, count: number): readonly SlotKey[] {
   const chosen = new Map<string, SlotKey[]>();
   for (const [key, what] of waiting) {
@@ -215,7 +216,7 @@ function someOfEach(waiting: ReadonlyMap<SlotKey, string>, count: number): reado
   return [...chosen.values()].flat();
 }
 
-/** Returns a text that changes when a task begins or ends to take room. Most reports leave it as it is. */
+/** Returns a key that changes only when a task starts or stops consuming node capacity. */
 function loadOf(task: TaskRecord | undefined): string {
   if (task === undefined) return "";
   if (hasEnded(task)) return mayBeRunning(task) ? "unconfirmed" : "";

@@ -3,16 +3,16 @@ import type { VirtualService } from "../../balancer/index.ts";
 import { compact, parseSelector, selectorPrefix, selectorsMayMeet, WeftError } from "../../core/index.ts";
 import type { ServiceRecord } from "../records.ts";
 
-/** The ports that weft chooses from, as in Docker's swarm. */
+/** The range for automatically assigned published ports, the same as Docker Swarm's. */
 const chosenPorts = { first: 30_000, last: 32_767 } as const;
 
-/** Returns a port with the canonical text of its address. Throws INVALID_PORT. */
+/** Normalizes a port's host address. Throws INVALID_PORT. */
 export function withCanonicalAddress({ HostAddress, ...port }: ServicePort): ServicePort {
   if (HostAddress === undefined) return port;
   return { ...port, ...compact({ HostAddress: parseSelector(HostAddress) }) };
 }
 
-/** Whether two ports may be the same port of some node. */
+/** Whether two published ports could conflict on some node. */
 export function portsMayMeet(one: ServicePort, other: ServicePort): boolean {
   return (
     one.Published === other.Published &&
@@ -21,12 +21,12 @@ export function portsMayMeet(one: ServicePort, other: ServicePort): boolean {
   );
 }
 
-/** Returns the node's side of a port, such as `80/tcp` or `eth0:80/tcp`. */
+/** Formats the host side of a port, such as `80/tcp` or `eth0:80/tcp`. */
 export function publishedText({ HostAddress, Published, Protocol }: ServicePort): string {
   return `${selectorPrefix(HostAddress)}${Published}/${Protocol}`;
 }
 
-/** Returns the ports with a number for each. A port that weft chose before stays. Throws PORT_IN_USE and PORTS_EXHAUSTED. */
+/** Assigns unset published ports, reusing previous ones. Throws PORT_IN_USE or PORTS_EXHAUSTED. */
 export function allocatePorts(
   desired: readonly ServicePort[],
   previous: readonly ServicePort[],
@@ -41,7 +41,7 @@ export function allocatePorts(
   const ports = desired.map(withCanonicalAddress);
   const own = [...ports];
   return ports.map((port) => {
-    // Services can share a port of mode host, because their tasks get different nodes.
+    // Services can share a host-mode port, because their tasks are placed on different nodes.
     const holder = holdersOf(port).find(({ Mode }) => Mode !== "host" || port.Mode !== "host");
     if (holder !== undefined) {
       const isSame = holder.HostAddress === port.HostAddress;
@@ -71,7 +71,7 @@ export function allocatePorts(
   });
 }
 
-/** Returns the ports of mode `ingress` as the nodes get them. */
+/** Converts the ingress-mode ports to the format sent to nodes. */
 export function meshPortFields(all: readonly ServicePort[]): Pick<VirtualService, "ports" | "boundPorts"> {
   const mesh = all
     .filter(({ Mode }) => Mode === "ingress")

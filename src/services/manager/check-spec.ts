@@ -7,7 +7,7 @@ import { maxMounts } from "../protocol.ts";
 import { portsMayMeet, publishedText, withCanonicalAddress } from "./allocate-ports.ts";
 import { parseConstraint } from "./constraints.ts";
 
-/** The names that are also a label of a DNS name (RFC 1035 §2.3.1). */
+/** Service names must be usable as DNS labels (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;
 
 /** Throws INVALID_NAME. */
@@ -19,7 +19,10 @@ export function checkServiceName(name: string): void {
     );
 }
 
-/** Checks a service's configuration by itself, and as a successor of `previous`. Throws INVALID_NAME, INVALID_PORT and INVALID_REQUEST. */
+/**
+ * Validates a service spec, both on its own and as an update to `previous`. Throws INVALID_NAME, INVALID_PORT
+ * or INVALID_REQUEST.
+ */
 export function checkSpec(spec: ServiceSpec, previous = spec): void {
   const { Name, Mode, Constraints, Container } = spec;
   checkServiceName(Name);
@@ -40,7 +43,10 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
   checkVolumes(spec, previous);
 }
 
-/** The nodes have the volume already. They would refuse the new tasks when the old ones have stopped, or keep the old options in silence. */
+/**
+ * Rejects changes to volume options. Nodes that already have the volume would either ignore them or reject
+ * the new tasks after the old ones had stopped.
+ */
 function checkVolumes(spec: ServiceSpec, previous: ServiceSpec): void {
   if (spec.Container.Command.Mounts.length > maxMounts)
     refuse(`a service can have at most ${maxMounts} mounts`);
@@ -66,7 +72,7 @@ function checkCommand({ Health, Container: { Command, Networks } }: ServiceSpec)
     return;
   }
   parseImageName(Command.Image);
-  // An engine could not follow them, and any node may have one.
+  // Container engines don't support these options, and any node may be using one.
   if (Networks.some(({ GwPriority, DriverOpts, Links }) => (GwPriority ?? DriverOpts ?? Links) !== undefined))
     refuse("conflicting options: a network's gw-priority, driver-opt and link have no effect with an image");
 }
@@ -79,7 +85,7 @@ function checkPorts(all: ServiceSpec["Ports"]): void {
     if (twin !== undefined) {
       const texts = new Set([twin, port].map(publishedText));
       const advice = texts.size > 1 ? " may be at the same address: remove one of them" : "";
-      refuse(`duplicate published ports provided: ${[...texts].join(" and ")}${advice}`); // begins with Docker's words
+      refuse(`duplicate published ports provided: ${[...texts].join(" and ")}${advice}`); // the prefix matches Docker
     }
     byNumber.set(port.Published, [...earlier, port]);
   }
@@ -99,7 +105,7 @@ function checkNetworks({ Container, Ports, EndpointMode, Balance, Mode, Update }
   checkPorts(Ports);
   if (EndpointMode === "dnsrr" && has("ingress"))
     refuse(
-      "port published with ingress mode can't be used with dnsrr mode: use --endpoint-mode vip, or publish with mode=host", // Docker's words
+      "port published with ingress mode can't be used with dnsrr mode: use --endpoint-mode vip, or publish with mode=host", // matches Docker
     );
   if (Balance === "client" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
     refuse("conflicting options: --balance client has no effect on a service without a virtual IP");

@@ -22,40 +22,40 @@ import { NodeLoad } from "./node-load.ts";
 import { type TaskChange, type TaskIndex, templateFor } from "./task-index.ts";
 import { templateOf } from "./task-template.ts";
 
-/** What the manager has to know besides its records. */
+/** Inputs to one orchestration pass, other than the store. */
 export interface OrchestratorFacts {
-  /** Time in ms since 1970. */
+  /** The current time, in Unix ms. */
   readonly now: number;
   readonly newId: () => Id;
-  /** Since when this manager leads, in ms since 1970. Before that, perhaps no manager has taken the nodes' reports. */
+  /** When this manager became leader, in Unix ms. Earlier task reports may have been missed. */
   readonly leadsSince: number;
-  /** The most slots in which one decision begins a step of an update. */
+  /** Maximum number of slots in which one pass starts a rolling update step. */
   readonly mostSlots: number;
 }
 
-/** Returns the cluster's heartbeat timeout in ms, or 0 if the records have none. */
+/** Returns the cluster's heartbeat timeout in ms, or 0 if it is not set. */
 export function heartbeatTimeoutIn(reader: StoreReader): number {
   return fabricTable.get(reader, settingsKey)?.times.heartbeatTimeout ?? 0;
 }
 
 const removed: NodeStatus = nodeStatus("removed");
 
-/** What the slots of one decision share: the time, the nodes with their load, and the templates. */
+/** State shared by all slots in one orchestration pass: the time, nodes, load and templates. */
 export class ClusterView {
   readonly facts: OrchestratorFacts;
   readonly index: TaskIndex;
-  /** The load with the changes of this decision. */
+  /** Node load, including this pass's changes. */
   readonly load: NodeLoad;
   /**
-   * How long a ready node may take to say that it has got a task, in ms. The managers of thousands of nodes are slow, and would get slower
-   * if they moved tasks for that. Such a cluster has a longer heartbeat timeout.
+   * How long a ready node has to acknowledge a task. Scales with the heartbeat timeout, because managers of
+   * large clusters are slow and rescheduling would slow them further.
    */
   readonly assignedMs: number;
   readonly reader: StoreReader;
-  /** By the ids of the templates, and of the services whose new tasks have them. */
+  /** Cached by template ID. A service's current template is also cached by service ID. */
   readonly #templates = new Map<Id, TaskTemplate>();
 
-  /** `index` has to match `reader`. */
+  /** `index` must be consistent with `reader`. */
   constructor(reader: StoreReader, index: TaskIndex, facts: OrchestratorFacts) {
     this.facts = facts;
     this.index = index;
@@ -64,17 +64,17 @@ export class ClusterView {
     this.reader = reader;
   }
 
-  /** The time of the decision, in ms since 1970. */
+  /** The time of this pass, in Unix ms. */
   get now(): number {
     return this.facts.now;
   }
 
-  /** Returns a node's record. Undefined if the node was removed, and for a task that has no node. */
+  /** Returns a node's record, or undefined if it was removed or `id` is undefined. */
   node(id: Id | undefined): NodeRecord | undefined {
     return id && this.index.nodes.all.get(id)?.node;
   }
 
-  /** Returns how a node is. */
+  /** Returns a node's status. A removed node counts as down. */
   statusOf(node: Id): NodeStatus {
     return this.index.nodes.all.get(node)?.status ?? removed;
   }
@@ -83,7 +83,7 @@ export class ClusterView {
     return node !== undefined && this.statusOf(node).state === "ready";
   }
 
-  /** Whether the managers have a login for a service's images. */
+  /** Whether registry credentials are stored for the service. */
   hasLogin(service: Id): boolean {
     return loginTable.has(this.reader, service);
   }
@@ -108,7 +108,7 @@ export class ClusterView {
     return index.services.filter((id) => !serviceTable.has(reader, id)).flatMap((id) => index.tasksOf(id));
   }
 
-  /** Returns the template of a service's new tasks. The records may not have it yet. */
+  /** Returns the template for a service's new tasks, which may not be stored yet. */
   newTemplate(service: ServiceRecord): TaskTemplate {
     const known = this.#templates.get(service.id);
     if (known !== undefined) return known;
@@ -120,7 +120,7 @@ export class ClusterView {
     return template;
   }
 
-  /** Counts the change of a task. Each slot calls it. */
+  /** Updates the node load. Slots call this for every task change. */
   noteChange({ before, after }: TaskChange): void {
     if (before !== undefined) this.load.count(before, this.templateOf(before), -1);
     if (after !== undefined) this.load.count(after, this.templateOf(after), 1);

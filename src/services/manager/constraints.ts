@@ -2,7 +2,7 @@ import type { NodeRecord } from "../../cluster/index.ts";
 import { architectureOf, isId, shortId, WeftError } from "../../core/index.ts";
 import type { ServiceRecord } from "../records.ts";
 
-/** A condition for the nodes of a service, such as `node.labels.zone==a`. */
+/** A placement constraint, such as `node.labels.zone==a`. */
 interface Constraint {
   readonly read: (node: NodeRecord, isEqual: boolean) => string | undefined;
   readonly isEqual: boolean;
@@ -11,20 +11,20 @@ interface Constraint {
 
 const fields = new Map<string, Constraint["read"]>([
   ["node.id", ({ id }) => shortId(id)],
-  // A host that joins with the name of another node must not get the tasks that are meant for that node.
+  // A host that joins with another node's name must not receive that node's tasks.
   ["node.hostname", ({ hostname, isNamesake }, isEqual) => (isNamesake && isEqual ? undefined : hostname)],
   ["node.role", ({ role }) => role],
   ["node.platform.os", () => "linux"],
   ["node.platform.arch", ({ machine }) => machine?.architecture],
 ]);
 const labelPrefix = "node.labels.";
-/** Docker's engines have labels in their configuration. weft's nodes have none, so only `!=` holds. */
+/** Accepted for Docker compatibility. weft nodes have no engine labels, so only `!=` matches. */
 const engineLabelPrefix = "engine.labels.";
 
-/** A placement asks for the same constraints about each node. */
+/** Cached because placement evaluates the same constraints for every node. */
 const parsed = new WeakMap<readonly string[], readonly Constraint[]>();
 
-/** Reads a constraint. Throws INVALID_REQUEST. */
+/** Parses a placement constraint. Throws INVALID_REQUEST. */
 export function parseConstraint(text: string): Constraint {
   const [, key = "", operator, value = ""] = /^\s*([^=!\s]+)\s*(==|!=)\s*(.+?)\s*$/.exec(text) ?? [];
   const field = key.toLowerCase();
@@ -44,17 +44,17 @@ function readerOf(key: string): Constraint["read"] | undefined {
 }
 
 function usualSpelling(field: string, value: string): string {
-  if (field === "node.id") return isId(value) ? shortId(value) : value; // `weft node ls` prints short ids
+  if (field === "node.id") return isId(value) ? shortId(value) : value; // `weft node ls` prints short IDs
   if (field === "node.platform.arch") return architectureOf(value.toLowerCase());
   return field === "node.role" || field === "node.platform.os" ? value.toLowerCase() : value;
 }
 
-/** Whether a node fulfils a service's constraints, and takes or keeps tasks. */
+/** Whether a node satisfies a service's constraints and is not drained. */
 export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
   return fulfils(node, spec.Constraints);
 }
 
-/** Whether a node fulfils constraints, and is not drained. */
+/** Whether a node satisfies `constraints` and is not drained. */
 export function fulfils(node: NodeRecord, constraints: readonly string[]): boolean {
   return node.availability !== "drain" && matches(node, constraints);
 }
@@ -66,7 +66,7 @@ export function matches(node: NodeRecord, constraints: readonly string[]): boole
   return all.every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual);
 }
 
-/** Whether a node takes new tasks of a service. */
+/** Whether new tasks of a service can be scheduled on a node. */
 export function takesTasks(service: ServiceRecord, node: NodeRecord): boolean {
   return node.availability === "active" && mayRunOn(service, node);
 }

@@ -1,16 +1,16 @@
 import { type ManagerParts, nodeTable, statusTables } from "../../cluster/index.ts";
 import { closedPortTable, serviceTable, taskTable, virtualTable } from "../records.ts";
 
-/** The shortest pause between two looks, in ms. After a long look, the pause is so many times as long. */
+/** The pause between iterations is `pauseFactor` times the last one's duration, or at least this. */
 const shortestPauseMs = 20;
 const pauseFactor = 10;
-/** Without a change, the caller looks after this time, in ms. A monitor period may have ended, or this host may no longer be a manager. */
+/** Yield this often even when idle, in case a monitor period ended or this host was demoted. */
 const idleMs = 500;
 const longestPauseMs = 5000;
 
 /**
- * Yields at once, and then whenever the services, their tasks or the nodes have changed, until `signal` fires. The changes that come
- * during a pause share one look. So a command that waits takes only a small share of a busy manager's time.
+ * Yields immediately and then whenever services, tasks or nodes change, until `signal` aborts. Changes are
+ * coalesced and throttled, so a waiting command uses little of a busy manager's time.
  */
 export async function* followChanges(
   { store, clock }: ManagerParts,

@@ -1,8 +1,9 @@
 // Prepare, then stop, then start.
 //
-// A task that may write persistent data, or that must not overlap with its predecessor, is assigned *held*. Its node pulls the image,
-// checks mounts and secrets, and reports `ready`. Only then are the predecessors stopped, and only when they are gone is the hold
-// lifted. Every replacement passes through here, whatever caused it, so this is the one place that keeps two writers apart.
+// A task that may write persistent data, or that must not overlap with its predecessor, is assigned *held*.
+// Its node pulls the image, checks mounts and secrets, and reports `ready`. Only then are the predecessors
+// stopped, and only when they are gone is the hold lifted. Every replacement passes through here, whatever
+// caused it, so this is the one place that keeps two writers apart.
 
 import type { NodeRecord } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
@@ -23,7 +24,7 @@ import type { TaskBoard } from "./task-board.ts";
 import { isUpdating } from "./update.ts";
 import { newBindings } from "./volume-placement.ts";
 
-/** What a predecessor means for a held task. Unlike `stopping`, `blocked` may need the operator. */
+/** How a predecessor affects a held task. Unlike `stopping`, `blocked` may need an operator. */
 type Verdict =
   | { readonly kind: "clear" | "stopping" }
   | { readonly kind: "blocked"; readonly message: string };
@@ -61,12 +62,12 @@ function isPrepared(slot: ServiceSlot, { node, spec, status }: TaskRecord): bool
   return !isSuperseded && !awaitsOrphan(slot);
 }
 
-/** Whether a node has just returned, and is about to report if its orphan in this slot is still running. */
+/** Whether a node has just reconnected and has yet to report on its orphaned task in this slot. */
 export function awaitsOrphan({ cluster, tasks }: Slot): boolean {
   return tasks.some((task) => mayReturn(task) && cluster.isReady(task.node));
 }
 
-/** Whether a task must not be replaced on the mere assumption that it has stopped. */
+/** Whether a task must be confirmed stopped before it is replaced. */
 export function isExclusive(slot: Slot, task: TaskRecord): boolean {
   return isWriter(task) || (slot instanceof ServiceSlot && slot.service.spec.Failover === "manual");
 }
@@ -77,17 +78,21 @@ export function predecessorsOf(slot: ServiceSlot, task: TaskRecord): readonly Ta
   const isStopFirst = service.spec.Update.Order === "stop-first";
   return slot.tasks.filter((old) => {
     if (old.id === task.id || !mayBeRunning(old)) return false;
-    // start-first permits a brief, supervised overlap, but not one with a task that nobody can stop.
+    // start-first permits a brief overlap, but not with a task that cannot be stopped.
     if (isExclusive(slot, old) && (isStopFirst || hasEnded(old) || !cluster.isReady(old.node))) return true;
     if (hasEnded(old)) return false;
     if (taskAddresses(service.spec.Container).length > 0) return true;
-    // Other tasks stop first only in an update. A drain starts the new task first, so that no request is dropped.
+    // For other tasks, stop-first only applies to updates. A drain starts the new task first so that no
+    // requests are dropped.
     if (isWanted(old)) return isStopFirst && old.spec.version !== task.spec.version;
     return isUpdating(service) && (isStopFirst || old.status.state !== "running");
   });
 }
 
-/** A service that is removed and created again has a new ID, but its old tasks may still be writing to the same data. */
+/**
+ * A service that is removed and created again has a new ID, but its old tasks may still be writing to the
+ * same data.
+ */
 function writersOfRemovedServices(board: TaskBoard, task: TaskRecord): readonly TaskRecord[] {
   const mounts = board.writtenMounts(task);
   if (mounts.length === 0) return [];
@@ -119,7 +124,7 @@ function judge(slot: ServiceSlot, old: TaskRecord): Verdict {
       ? blocked("has failed to stop it. Run weft doctor there")
       : { kind: "stopping" };
 
-  // Once the slot has failed over, the old task does not hold up later restarts and updates.
+  // Once the slot has failed over, the old task no longer blocks restarts or updates.
   const hasTakenOver = ({ created, status }: TaskRecord) =>
     created > old.created && status.runningSince !== undefined;
   if (hasEnded(old) && slot.tasks.some(hasTakenOver)) return { kind: "clear" };
@@ -132,7 +137,10 @@ function judge(slot: ServiceSlot, old: TaskRecord): Verdict {
   );
 }
 
-/** Throws NODE_IN_USE if removing a node would let a second writer start. A removed node's containers keep running. */
+/**
+ * Throws NODE_IN_USE if removing a node would let a second writer start. A removed node's containers keep
+ * running.
+ */
 export function refuseRemovalWithWriters(
   reader: StoreReader,
   { id, hostname }: Pick<NodeRecord, "id" | "hostname">,

@@ -4,7 +4,7 @@ import { hostPortsOf, type ServiceRecord, type TaskTemplate } from "../records.t
 import type { NodeLoad } from "./node-load.ts";
 import type { ServiceSpread } from "./service-spread.ts";
 
-/** What a task asks of a node, and what the nodes have already. */
+/** A task's requirements, and the current node load to check them against. */
 export interface Demand {
   readonly service: ServiceRecord;
   readonly template: TaskTemplate;
@@ -14,7 +14,7 @@ export interface Demand {
   readonly recoveryShare?: number | undefined;
 }
 
-/** Returns what a node would need for a task, as the end of a sentence about a node. Undefined if this filter lets the node pass. */
+/** Returns undefined if the node passes, or the unmet requirement, worded to follow "no node". */
 type Filter = (node: NodeRecord, demand: Demand) => string | undefined;
 
 const hasFreePorts: Filter = ({ id }, { template, load }) =>
@@ -40,7 +40,7 @@ const hasProcessors: Filter = ({ id, machine }, { template: { reserved }, load }
     ? `has ${reserved.NanoCpus / 1e9} CPUs left to reserve`
     : undefined;
 
-/** Returns the refusal of the first filter that a node does not pass. More load never ends a refusal. */
+/** Returns the first requirement a node fails. Adding load never makes a failing node pass. */
 export function lackOf(node: NodeRecord, demand: Demand): string | undefined {
   return (
     hasFreePorts(node, demand) ??

@@ -2,20 +2,19 @@ import { type NodeRecord, type NodeStatus, nodeTable, statusOf, statusTables } f
 import { deepEqual, Events, type Id, isId } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
 
-/** A node, and how it is. */
 export interface KnownNode {
   readonly node: NodeRecord;
   readonly status: NodeStatus;
 }
 
-/** The nodes of a manager's store with their statuses. A status follows from three records, and each placement needs all statuses. */
+/** Caches node statuses, since each is derived from three records and placement needs them all. */
 export class NodeIndex {
-  /** Tells of each node that comes, goes or changes. Most writes of a heartbeat change nothing here. */
+  /** Emits when a node is added, removed or changed. Most heartbeat writes don't trigger it. */
   readonly changes = new Events<Id>();
   readonly #store: Store;
   readonly #nodes = new Map<Id, KnownNode>();
 
-  /** Reads all nodes. It follows them as long as the store is open. Throws STORE. */
+  /** Loads all nodes and watches them for as long as the store is open. Throws STORE. */
   constructor(store: Store) {
     this.#store = store;
     for (const { id } of nodeTable.list(store)) this.#read(id);

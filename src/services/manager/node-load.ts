@@ -10,21 +10,21 @@ import {
 } from "../records.ts";
 import { publishedText } from "./allocate-ports.ts";
 
-/** Counts what the tasks take of each node. */
+/** Tracks the resources that tasks use on each node. */
 export class NodeLoad {
   readonly #base: NodeLoad | undefined;
-  /** The amounts by what they count, and by node. */
+  /** Usage by resource, then by node. */
   readonly #amounts = new Map<string, Map<Id, number>>();
-  /** Each `HostAddress` that a counted port has had. A cluster has few. */
+  /** Every `HostAddress` seen on a counted port. There are only a few per cluster. */
   readonly #selectors: Set<string | undefined>;
 
-  /** With `base`, the counts start from those of `base`. Later counts do not change `base`. */
+  /** With `base`, layers the counts on top of it without modifying it. */
   constructor(base?: NodeLoad) {
     this.#base = base;
-    this.#selectors = base === undefined ? new Set() : base.#selectors; // one that is not in use does no harm
+    this.#selectors = base === undefined ? new Set() : base.#selectors; // shared; stale entries are harmless
   }
 
-  /** Counts a task. With the sign -1, takes it back. */
+  /** Adds a task's usage, or subtracts it if `sign` is -1. */
   count(task: TaskRecord, template: TaskTemplate, sign: 1 | -1): void {
     const { node } = task;
     const { desiredState } = task.spec;
@@ -42,12 +42,12 @@ export class NodeLoad {
     this.#add("processors", node, sign * reserved.NanoCpus);
   }
 
-  /** Returns how many tasks of a node should run. */
+  /** Returns the number of tasks that should be running on a node. */
   tasks(node: Id): number {
     return this.#amount("tasks", node);
   }
 
-  /** Whether a task has a port of mode `host` on a node, at an address that `port` may have too. */
+  /** Whether a task on the node has a host-mode port that could conflict with `port`. */
   hasPort(node: Id, port: ServicePort): boolean {
     return [...this.#selectors].some(
       (HostAddress) =>
@@ -56,12 +56,12 @@ export class NodeLoad {
     );
   }
 
-  /** Returns the bytes, and the billionths of a processor, that a node's tasks have reserved. */
+  /** Returns the memory (bytes) or CPU (nanoCPUs) reserved by a node's tasks. */
   reserved(node: Id, what: "memory" | "processors"): number {
     return this.#amount(what, node);
   }
 
-  /** Returns how many backends of a template's service a node may announce on one of its networks. Undefined if it may announce none. */
+  /** Returns how many backends a node may publish for a service on a network. Undefined if none. */
   backends(template: TaskTemplate, network: Id, node: Id): TaskCounts | undefined {
     const { running = "", shutdown = "" } = backendNamesOf(template).get(network) ?? {};
     const [serving, stopping] = [this.#amount(running, node), this.#amount(shutdown, node)];
@@ -82,7 +82,7 @@ export class NodeLoad {
   }
 }
 
-/** What the counts of a service's backends are called, by network and desired state. A Map finds a text faster that it has seen before. */
+/** Backend counter keys by network and desired state. Reusing strings speeds up Map lookups. */
 type BackendNames = ReadonlyMap<Id, Readonly<Record<TaskRecord["spec"]["desiredState"], string>>>;
 const backendNames = new WeakMap<TaskTemplate, BackendNames>();
 

@@ -7,17 +7,17 @@ import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { cancelPausedStep, continueUpdate } from "./update.ts";
 
-/** How many ended tasks of a slot are kept. */
+/** Task history limit per slot. */
 const keptTasks = 4;
-/** The limits of the growing pause before a task is replaced, in ms. */
+/** Bounds of the exponential restart backoff, in ms. */
 const shortestDelay = 100;
 const longestDelay = 300_000;
-/** The pause before a task is replaced that its node has stopped by itself, in ms. */
+/** Delay before replacing a task that its node stopped without being asked, in ms. */
 const unaskedDelay = 1000;
 
 /**
- * Adds, stops and places tasks, so that each slot on the board has the task that it should have. The decision needs only the records and
- * the board's facts, so the manager can go on at any time after a crash. The Agenda chooses the slots.
+ * Creates, stops and schedules tasks to bring each slot on the board to its desired state. It keeps no state
+ * of its own, so a manager can resume after a crash at any point. `Agenda` selects the slots.
  */
 export function orchestrate(board: TaskBoard): void {
   for (const slot of board.slots) giveUpLost(slot);
@@ -45,13 +45,13 @@ export function orchestrate(board: TaskBoard): void {
   }
 }
 
-/** Moves the tasks whose nodes should have none or no longer fit. The oldest of a slot serves while its successor is on its way. */
+/** Moves tasks off drained or ineligible nodes. A slot's oldest task serves until it is replaced. */
 function moveFromDrained(slot: ServiceSlot): void {
   const { cluster, service, wanted } = slot;
   const isMisplaced = (task: TaskRecord) => {
     const node = cluster.node(task.node);
     if (node === undefined || hasEnded(task) || mayRunOn(service, node)) return false;
-    return !fulfils(node, cluster.templateOf(task).constraints); // new constraints come by an update
+    return !fulfils(node, cluster.templateOf(task).constraints); // updates handle new constraints
   };
   const [oldest, newest] = [wanted.at(0), wanted.at(-1)];
   if (oldest === undefined || newest === undefined) return;
@@ -63,20 +63,20 @@ function moveFromDrained(slot: ServiceSlot): void {
   if (newest.onlyNode === undefined && isMisplaced(newest)) slot.add(newest);
 }
 
-/** Replaces a task that has ended by itself, ever more slowly if it fails again and again. */
+/** Applies the restart policy to a task that exited, backing off on repeated failures. */
 function replaceEnded(slot: ServiceSlot): void {
   const { Condition, Delay, MaxAttempts } = slot.service.spec.Restart;
   const task = slot.wanted.at(-1);
   if (task === undefined || !hasEnded(task)) return;
   if (task.status.state === "shutdown") {
     slot.stop(task);
-    // Nobody has asked for this end. Without a pause, a node could keep all others busy with it.
+    // The node stopped the task unprompted. Delay the restart so that it cannot cause constant churn.
     slot.add(task, { notBefore: task.status.changed + unaskedDelay });
     return;
   }
   const hasFailed = task.status.state !== "complete";
   if (Condition === "none" || (Condition === "on-failure" && !hasFailed)) return;
-  // A task that ran for long has not failed at its start, so the next attempt need not wait longer.
+  // Reset the backoff if the task ran long enough.
   const ranLong = task.status.changed - Math.max(task.created, task.spec.notBefore) > longestDelay;
   const failures = hasFailed && !ranLong ? task.spec.failures + 1 : 0;
   if (MaxAttempts > 0 && failures > MaxAttempts) return;
@@ -88,7 +88,7 @@ function replaceEnded(slot: ServiceSlot): void {
   slot.add(task, { failures, notBefore: task.status.changed + delay });
 }
 
-/** Adds a task to a slot that lacks one, and stops the tasks of a slot that is one too many. */
+/** Adds a task to an empty slot, or stops the tasks in a slot that is no longer needed. */
 function fillOrEmpty(slot: ServiceSlot): void {
   const { wanted } = slot;
   if (!needsTask(slot)) for (const task of wanted) slot.stop(task);
@@ -106,13 +106,13 @@ function needsTask({ cluster, service, key, wanted }: ServiceSlot): boolean {
     : state === "ready" && takesTasks(service, node);
 }
 
-/** Stops the tasks whose successor runs. */
+/** Stops tasks once their replacement is running. */
 function stopReplaced(slot: Slot): void {
   const { wanted } = slot;
   if (wanted.at(-1)?.status.state === "running") for (const task of wanted.slice(0, -1)) slot.stop(task);
 }
 
-/** Stops the tasks of a service that was removed. */
+/** Stops and deletes the tasks of a removed service. */
 function endRemoved(slot: Slot): void {
   if (slot instanceof ServiceSlot) return;
   for (const task of slot.tasks)
@@ -120,7 +120,7 @@ function endRemoved(slot: Slot): void {
     else slot.stop(task);
 }
 
-/** Forgets ended tasks, except for the last tasks of a slot that still exists. */
+/** Deletes finished tasks, keeping recent history for slots that still exist. */
 function forgetOld(slot: ServiceSlot): void {
   const { cluster, service, key } = slot;
   const stopped = slot.tasks.filter(({ spec }) => spec.desiredState === "shutdown");
@@ -130,7 +130,7 @@ function forgetOld(slot: ServiceSlot): void {
   for (const task of exists ? ended.slice(0, -keptTasks) : ended) slot.remove(task);
 }
 
-/** The record of a writer that may still be running is what keeps a second writer from starting. */
+/** Keeps the record of a writer that may still be running, since it blocks a second writer. */
 function isForgettable(slot: Slot, task: TaskRecord): boolean {
   const isGuarding =
     isExclusive(slot, task) && mayBeRunning(task) && slot.cluster.node(task.node) !== undefined;

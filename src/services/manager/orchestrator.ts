@@ -7,7 +7,7 @@ import type { ServiceParts } from "./put-service.ts";
 import { type DueSlots, TaskBoard } from "./task-board.ts";
 import { writeBoard } from "./write-board.ts";
 
-/** Makes the decisions of one leader, from its election until {@link close}. */
+/** Runs orchestration on the leader, from its election until {@link close}. */
 export class Orchestrator {
   readonly #store: Store;
   readonly #parts: ServiceParts;
@@ -34,7 +34,7 @@ export class Orchestrator {
     this.#agenda.close();
   }
 
-  /** Decides slice by slice until nothing is due. Returns when the next decision is due, in ms since 1970. Throws the store's errors. */
+  /** Drains the work queue. Returns when the next pass is due, in Unix ms. Propagates store errors. */
   decideAll(): Promise<number> {
     return this.#lock.run("decisions", async () => {
       let slotsOfTurn = 0;
@@ -43,7 +43,7 @@ export class Orchestrator {
         const next = this.#agenda.nextDecision(now);
         if (next > now || this.#isClosed) return next;
         slotsOfTurn += await this.#decide();
-        // A decision that writes nothing waits for no disk.
+        // A pass with no writes does no I/O, so yield to the event loop explicitly.
         if (slotsOfTurn < this.#slice.slots) continue;
         slotsOfTurn = 0;
         await setImmediate();
@@ -51,14 +51,14 @@ export class Orchestrator {
     });
   }
 
-  /** Decides about one slice in one transaction. Returns the number of its slots. */
+  /** Reconciles one batch in a single transaction. Returns the number of slots processed. */
   async #decide(): Promise<number> {
     const { clock, newId, index } = this.#parts;
     let due: readonly DueSlots[] = [];
     try {
       const { slots } = await this.#store.transact(
         (transaction) => {
-          this.#agenda.putBack(due); // the transaction runs again if another manager has committed first
+          this.#agenda.putBack(due); // the transaction is retried if another manager commits first
           const facts = {
             now: clock.now(),
             newId,

@@ -14,7 +14,7 @@ import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
 import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placement.ts";
 
-/** Gives each waiting task the node that has the fewest tasks of its service, and among equal ones the fewest at all. */
+/** Assigns each pending task to the node with the fewest tasks of its service, then overall. */
 export function place(board: TaskBoard): void {
   const waiting = board.serviceSlots.flatMap((slot) =>
     slot.tasks.filter((task) => mayStart(slot, task)).map((task) => ({ slot, task })),
@@ -60,7 +60,7 @@ export function place(board: TaskBoard): void {
   }
 }
 
-/** Whether a task waits for nothing but a node. */
+/** Whether a task is ready to be scheduled. */
 function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
   const { cluster } = slot;
   if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
@@ -75,7 +75,10 @@ interface Vacancy {
   readonly load: NodeLoad;
 }
 
-/** A new task can reuse the ports and reservations of tasks that stop before it starts, or that will never start. */
+/**
+ * A new task can reuse the ports and reservations of tasks that stop before it starts, or that will never
+ * start.
+ */
 function vacancyOf(
   { cluster, tasks }: ServiceSlot,
   predecessors: readonly TaskRecord[],
@@ -100,21 +103,21 @@ function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
     : "";
 }
 
-/** A node with what decides its turn. The first number that differs counts, and the smaller one wins. */
+/** A node and its rank. Ranks are compared lexicographically, and lower is better. */
 interface Candidate {
   readonly node: NodeRecord;
   readonly rank: readonly number[];
 }
 
-/** The nodes that may take tasks like one task, the best first. */
+/** Ranks the eligible nodes for a group of equivalent tasks. */
 class Ranking {
   readonly #version: number;
   readonly #demand: Demand & { readonly spread: ServiceSpread };
-  /** A node that the task is limited to, but that is paused or drained. */
+  /** A paused or drained node that the task is pinned to. */
   readonly #inactive: NodeRecord | undefined;
-  /** The nodes that take tasks, and fulfil the constraints. */
+  /** Active nodes that satisfy the constraints. */
   readonly #fitting: readonly KnownNode[];
-  /** A node's rank only gets worse during a decision. So an entry may be too good, and it is corrected when it comes first. */
+  /** Ranks only worsen during a pass, so stale entries are updated lazily when they reach the top. */
   readonly #heap = new Heap<Candidate>((a, b) => compareRanks(a.rank, b.rank));
   #whyNone: string | undefined;
 
@@ -136,7 +139,10 @@ class Ranking {
     for (const { node } of this.#fitting.filter(isReady)) this.#heap.push({ node, rank: this.#rankOf(node) });
   }
 
-  /** Returns the best node that passes all filters. A task is replaced in place unless another node spreads the service better. */
+  /**
+   * Returns the best node that passes all filters. A task is replaced in place unless another node spreads
+   * the service better.
+   */
   best(vacancy: Vacancy | undefined): NodeRecord | undefined {
     const best = this.#bestInHeap();
     const same =
@@ -157,7 +163,7 @@ class Ranking {
     return undefined;
   }
 
-  /** Says why {@link best} has found no node. */
+  /** Explains why {@link best} found no node. */
   whyNone(): string {
     this.#whyNone ??= this.#explain();
     return this.#whyNone;

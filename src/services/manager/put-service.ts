@@ -29,21 +29,21 @@ import type { TaskIndex } from "./task-index.ts";
 import { taskSettings } from "./task-template.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
-/** What a change of a service needs besides the records. */
+/** Dependencies for creating or updating a service. */
 export interface ServiceParts extends SecretParts {
   readonly clock: Clock;
-  /** It has to match the transaction. */
+  /** Must be consistent with the transaction. */
   readonly index: TaskIndex;
-  /** The sandboxes of tasks that this transaction may add. The index only sees them after the commit. */
+  /** Container specs of tasks this transaction may add. The index only sees them after commit. */
   readonly unindexedContainers?: readonly TaskContainer[];
-  /** The addresses that the services of this change have chosen. No VIP gets one of them by chance. */
+  /** Static addresses requested in this change, which must not be allocated as dynamic VIPs. */
   readonly chosenAddresses?: readonly IpAddress[];
   readonly createNetwork: (transaction: Transaction, request: ClusterNetworkRequest) => ClusterNetwork;
 }
 
 /**
- * The network of services that name no network. weft creates it for the first such service, unless a user has created it. Its services
- * have not asked to meet, so they reach only each other's published ports.
+ * The default network for services that specify none, created on first use unless the user already has. Its
+ * services did not opt in to sharing a network, so they can only reach each other's published ports.
  */
 const ingress: ClusterNetworkRequest = {
   name: "ingress",
@@ -55,9 +55,9 @@ const ingress: ClusterNetworkRequest = {
 };
 
 /**
- * Creates a service, or gives the service `previous` a new configuration, with its networks, ports and VIPs. Throws SERVICE_EXISTS,
- * NETWORK_NOT_FOUND, SECRET_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES and the errors of {@link checkSpec} and
- * {@link checkTaskHostname}.
+ * Creates a service or updates `previous`, allocating its networks, ports and VIPs. Throws SERVICE_EXISTS,
+ * NETWORK_NOT_FOUND, SECRET_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES, or any error
+ * from {@link checkSpec} or {@link checkTaskHostname}.
  */
 export function putService(
   transaction: Transaction,
@@ -102,8 +102,9 @@ export function putService(
 }
 
 /**
- * Gives a service its previous configuration. `cause` is the failed update, if any. Tasks that still have this configuration stay. Throws INVALID_REQUEST
- * if there is no previous configuration, and the errors of {@link putService} if its network or port is no longer available.
+ * Rolls a service back to its previous spec, keeping tasks that still match it. `cause` is the failed update,
+ * if any. Throws INVALID_REQUEST if there is no previous spec, or a {@link putService} error if its network
+ * or port is no longer available.
  */
 export function rollbackService(
   transaction: Transaction,
@@ -135,7 +136,7 @@ export function deleteService(transaction: Transaction, service: ServiceRecord):
   loginTable.delete(transaction, service.id);
 }
 
-/** Throws NETWORK_HAS_ENDPOINTS if services use a network. */
+/** Throws NETWORK_HAS_ENDPOINTS if any service uses the network. */
 export function refuseUsedByServices(reader: StoreReader, { id, name }: ClusterNetwork): void {
   const users = virtualTable.list(reader).filter(({ network }) => network === id);
   if (users.length > 0)
@@ -162,15 +163,15 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
   const version = service.version + 1;
   const update = { state: "updating", message: "", since: version, changed: now } as const;
   const next = { ...service, version, updated: now, spec };
-  if (deepEqual(spec, service.spec)) return { ...next, update }; // the same request again continues a paused update
-  // A rollback must not lead to a configuration that has never reached all tasks.
+  if (deepEqual(spec, service.spec)) return { ...next, update }; // repeating a request resumes a paused update
+  // Never make a partially rolled-out spec the rollback target.
   const isUnfinished = service.update?.state === "updating" || hasFailedUpdate(service);
   const previous = (isUnfinished && service.previous) || {
     spec: service.spec,
     taskVersion: service.taskVersion,
   };
   if (!haveSameTasks(spec, service.spec)) {
-    // Deploying the last good configuration again leaves the tasks alone that still have it.
+    // Redeploying the last good spec keeps the tasks that are still running it.
     const taskVersion = haveSameTasks(spec, previous.spec) ? previous.taskVersion : version;
     return { ...next, previous, taskVersion, update };
   }
@@ -183,7 +184,7 @@ interface ServiceNetwork {
   readonly network: ClusterNetwork;
 }
 
-/** Finds a service's networks. Adds `ingress` if the service has no network, or none that can take its ports. */
+/** Resolves a service's networks. Adds `ingress` if it has none, or none that can publish ports. */
 function networksOf(
   transaction: Transaction,
   parts: ServiceParts,
@@ -199,7 +200,7 @@ function networksOf(
         "NETWORK_NOT_FOUND",
         `network ${Network} not found: a service needs networks of the whole cluster, made with weft network create -d overlay or --scope swarm`,
       );
-    // Nobody has asked for IPv6, and a VPN between the nodes may leave no room for it.
+    // IPv6 was not requested, so skip it if the MTU is too low, as it can be over a VPN.
     const network =
       found ??
       parts.createNetwork(transaction, {
@@ -230,7 +231,7 @@ function networksOf(
   return networks;
 }
 
-/** Records what the nodes need to know of a service on each of its networks. A VIP stays as long as its network does. */
+/** Writes a service's per-network records for nodes. VIPs are stable while the network is in use. */
 function putVirtuals(
   transaction: Transaction,
   { id, spec }: ServiceRecord,
@@ -240,7 +241,7 @@ function putVirtuals(
   const previous = virtualTable.list(transaction, id);
   const aliasesIn = (network: ClusterNetwork) => {
     const endpoint = spec.Container.Networks.find(({ Network }) => Network === network.name);
-    // On a network that only old tasks have, the aliases stay as they are.
+    // Keep the existing aliases on a network that only old tasks still use.
     return (endpoint ? endpoint.Aliases : previous.find((one) => one.network === network.id)?.aliases) ?? [];
   };
   const virtuals = networks.map(

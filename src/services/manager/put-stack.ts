@@ -14,24 +14,25 @@ import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
 import { checkVolumePlacement, refuseRenamedWriter } from "./volume-checks.ts";
 
-/** The parts that a stack should have. */
+/** The desired state of a stack. */
 export interface StackRequest {
   readonly name: string;
   readonly networks: readonly ClusterNetworkRequest[];
   readonly secrets?: readonly SecretCreate[];
   readonly configs?: readonly SecretCreate[];
   readonly services: readonly ServiceSpec[];
-  /** Without them, the stack's policies stay as they are. */
+  /** If omitted, the stack's policies are left unchanged. */
   readonly policies?: StackPolicies;
-  /** The logins with which the nodes may pull the services' images. */
+  /** Registry credentials that nodes may use to pull the services' images. */
   readonly logins?: readonly AuthConfig[];
-  /** Whether the stack's other services and policies are removed. */
+  /** Whether to remove services and policies that are no longer listed. */
   readonly prune: boolean;
 }
 
 /**
- * Creates or changes the parts of a stack. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS, POLICY_REJECTED, and the errors of
- * createNetwork(), putSecret() and {@link putService}; the transaction then writes nothing.
+ * Creates or updates a stack's resources. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS,
+ * POLICY_REJECTED, or any error from createNetwork(), putSecret() or {@link putService}, in which case nothing
+ * is written.
  */
 export function putStack(
   transaction: Transaction,
@@ -50,7 +51,7 @@ export function putStack(
   const removed = deployed.filter((service) => stack.prune && !stays(service));
   for (const service of removed) deleteService(transaction, service);
 
-  // Networks with a chosen subnet come first, so that weft does not give their subnet to another network.
+  // Create networks with explicit subnets first, so those subnets aren't auto-allocated to others.
   const networks = stack.networks
     .toSorted((a, b) => b.subnets.length - a.subnets.length)
     .map((network) =>
@@ -59,14 +60,14 @@ export function putStack(
 
   const policies = stack.policies === undefined ? [] : putStackPolicies(transaction, stack, stack.policies);
 
-  // A service names the latest version of each secret, so a new version changes the service.
+  // Services reference each secret's latest version, so a new version updates the service.
   const secrets = (["secret", "config"] as const).flatMap((kind) =>
     (stack[`${kind}s`] ?? []).map((secret) =>
       changeOf(kind, secret.Name, () => putSecret(transaction, parts, kind, secret, stack.name).action),
     ),
   );
 
-  // An address can move to a service that comes earlier in the list.
+  // Release static addresses up front, since one may move to a service earlier in the list.
   for (const service of deployed.filter(stays))
     releaseChosen(
       transaction,
@@ -74,7 +75,7 @@ export function putStack(
       stack.services.find(({ Name }) => Name === service.spec.Name),
       parts.chosenAddresses,
     );
-  // A port can move in the same way. So the port's holder is out of the records until its own turn.
+  // Ports can move too, so remove their current owners from the store until they are processed.
   const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));
   for (const { id } of holders) serviceTable.delete(transaction, id);
   const services = stack.services.map((spec) =>
@@ -117,7 +118,7 @@ function asPartOf(stack: string, spec: ServiceSpec, previous: ServiceRecord | un
     ...spec,
     Labels: { ...spec.Labels, [stackLabel]: stack, [dockerStackLabel]: stack },
     Container: { ...spec.Container, Labels: { ...spec.Container.Labels, [stackLabel]: stack } },
-    // A return to 0 after `weft service update --force` would replace the tasks again.
+    // Resetting this to 0 after `weft service update --force` would replace the tasks again.
     ForceUpdate: spec.ForceUpdate || (previous?.spec.ForceUpdate ?? 0),
   };
 }

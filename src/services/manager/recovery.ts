@@ -3,17 +3,17 @@ import { takesTasks } from "./constraints.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { isUpdating } from "./update.ts";
 
-/** How long after a leader's start other hosts may still be booting, in ms. */
+/** How long after a leader starts that other hosts may still be booting. */
 export const recoveryMs = 120_000;
 
 /**
- * After a cluster-wide outage, the first node to boot would get every replica. Returns how many it may take while the others are still
- * expected back, or undefined if the service is not recovering from such an outage.
+ * Caps replicas per node after a cluster-wide outage, so that the first node to boot does not get them all.
+ * Returns undefined if the service is not recovering from an outage.
  */
 export function recoveryShare(board: TaskBoard, service: ServiceRecord): number | undefined {
   const { leadsSince } = board.facts;
   if (board.now >= leadsSince + recoveryMs || isUpdating(service)) return undefined;
-  // After an ordinary change of leader, tasks from before it are still running, and none has died on a node that can report it.
+  // After an ordinary leader change, older tasks are still running and none was reported dead.
   const earlier = board
     .tasksBySlot(service.id)
     .flat()

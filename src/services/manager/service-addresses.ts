@@ -13,12 +13,12 @@ import type { Transaction } from "../../store/index.ts";
 import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
 import { type ServiceRecord, serviceTable, virtualTable } from "../records.ts";
 
-/** A VIP exists only in its clients' rules. On a physical network it would take an address at which no machine gets an answer. */
+/** A VIP exists only in clients' NAT rules, so hosts on a physical network could not reach it. */
 function takesVips({ driver }: ClusterNetwork): boolean {
   return driver !== "macvlan" && driver !== "ipvlan";
 }
 
-/** Throws INVALID_REQUEST unless each VIP that the user has chosen is alone in a subnet of the service's networks. */
+/** Throws INVALID_REQUEST unless each fixed VIP is in a distinct subnet that the service is on. */
 export function checkVips(spec: ServiceSpec, networks: readonly ClusterNetwork[]): void {
   const refusal = (why: string) => new WeftError("INVALID_REQUEST", why);
   const subnets = networks.flatMap((network) => network.subnets.map(({ subnet }) => ({ network, subnet })));
@@ -44,8 +44,8 @@ export function checkVips(spec: ServiceSpec, networks: readonly ClusterNetwork[]
 }
 
 /**
- * Lets a service give up the addresses that it had chosen, and that `desired` no longer chooses. It keeps such a VIP, unless it is
- * among the addresses that this change has `chosen` for something else.
+ * Releases the static addresses that `desired` no longer specifies. A VIP that is no longer fixed is kept,
+ * unless this change has `chosen` it for something else.
  */
 export function releaseChosen(
   transaction: Transaction,
@@ -67,9 +67,9 @@ export function releaseChosen(
 }
 
 /**
- * Fixes the addresses of a service's task in a network, and returns the service's VIPs there. The service keeps its VIPs, unless the
- * user has chosen new ones. A service gets addresses as a node does, so no address can be given twice. Throws the errors of fixAddresses() and
- * assignAddresses().
+ * Reserves a service's static task addresses in a network and returns its VIPs there. VIPs are kept unless
+ * the user specifies new ones. Services use the same allocator as nodes, so addresses cannot collide.
+ * Propagates errors from `fixAddresses` and assignAddresses().
  */
 export function assignServiceAddresses(
   transaction: Transaction,
@@ -88,7 +88,7 @@ export function assignServiceAddresses(
   }
   return network.subnets.flatMap(({ subnet }) => {
     const chosen = fixedVips(spec).filter((vip) => contains(subnet, vip));
-    // A holder that knows the last answer loses the addresses that it does not name.
+    // Claiming the latest revision makes the allocator free the old VIP, which is not in `kept`.
     const wish =
       chosen.length > 0 ? { count: 0, revision: Number.MAX_SAFE_INTEGER } : { count: 1, revision: 0 };
     return assignAddresses(transaction, network, id, { subnet, kept: [], chosen, avoided, nameOf, ...wish })

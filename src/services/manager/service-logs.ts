@@ -3,10 +3,10 @@ import type { ManagerParts, Questions } from "../../cluster/index.ts";
 import { type LogRequest, logsQuestion } from "../protocol.ts";
 import { type TaskRecord, taskKey, taskTable } from "../records.ts";
 
-/** How long a reader that does not follow waits for a silent node, in ms. */
+/** How long to wait for an unresponsive node when not following the logs. */
 const waitForNodeMs = 10_000;
 
-/** Yields the output of a service's `tasks` as it arrives, until all nodes have sent theirs. With `follow`, also of later ones, until `signal` fires. */
+/** Streams the logs of `tasks`. With `follow`, includes future tasks and runs until aborted. */
 export async function* serviceLogs(
   { store, clock }: Pick<ManagerParts, "store" | "clock">,
   tasks: readonly TaskRecord[],
@@ -21,7 +21,7 @@ export async function* serviceLogs(
   for await (const { node, items, failure } of questions.ask(logsQuestion, request, { ...asking, signal })) {
     const Node = questions.hostnameOf(node);
     for (const { Task: id, ...line } of items) {
-      // A node can speak only for its own tasks.
+      // Only accept logs for the node's own tasks.
       const task = known.get(taskKey({ id, node })) ?? taskTable.get(store, taskKey({ id, node }));
       if (task?.service === request.service) yield { ...line, Task: task.name, Node };
     }

@@ -1,4 +1,4 @@
-// Which secrets, configs and logins belong to a service, and which node may read them.
+// Tracks a service's secrets, configs and registry credentials, and which nodes may read them.
 
 import { resolve } from "node:path";
 import type { AuthConfig, ServiceSpec } from "../../api/index.ts";
@@ -22,7 +22,7 @@ import {
 } from "../records.ts";
 import { type TaskIndex, templateFor } from "./task-index.ts";
 
-/** Returns a configuration whose secrets and configs name a version and a file. Throws SECRET_NOT_FOUND and INVALID_REQUEST. */
+/** Resolves secret and config versions and targets. Throws SECRET_NOT_FOUND or INVALID_REQUEST. */
 export function withSecretVersions(reader: StoreReader, spec: ServiceSpec): ServiceSpec {
   const Secrets = resolveReferences(reader, "secret", spec.Secrets);
   const Configs = resolveReferences(reader, "config", spec.Configs);
@@ -35,7 +35,7 @@ export function withSecretVersions(reader: StoreReader, spec: ServiceSpec): Serv
   return { ...spec, Secrets, Configs };
 }
 
-/** Returns the names of the services that have a version of a secret or a config. */
+/** Returns the names of the services that use any version of a secret or config. */
 export function servicesWith(
   reader: StoreReader,
   { kind, name }: { readonly kind: SecretKind; readonly name: string },
@@ -47,7 +47,7 @@ export function servicesWith(
     .sort();
 }
 
-/** Deletes the old versions of secrets and configs that no service has, and to which none can roll back. */
+/** Deletes old secret and config versions that no service uses or can roll back to. */
 export function forgetUnusedVersions(transaction: Transaction): void {
   forgetOldVersions(transaction, () => {
     const specs = serviceTable
@@ -57,7 +57,7 @@ export function forgetUnusedVersions(transaction: Transaction): void {
   });
 }
 
-/** Keeps the one of `logins` that a service's image needs. Logins of its former images stay, because it may roll back. */
+/** Stores the credentials for a service's image. Those for earlier images are kept for rollback. */
 export function shareLogin(
   transaction: Transaction,
   index: TaskIndex,
@@ -71,13 +71,13 @@ export function shareLogin(
     ...known.filter(({ Registry }) => Registry !== login.Registry),
     login,
   ]);
-  // The former tasks may have failed for want of this login. Their successors need not wait any longer.
+  // Earlier tasks may have failed without these credentials, so cancel the restart backoff.
   for (const task of index.tasksOf(service.id))
     if (task.status.state === "pending" && task.spec.notBefore > 0)
       taskTable.put(transaction, taskKey(task), { ...task, spec: { ...task.spec, notBefore: 0 } });
 }
 
-/** Returns the login for the image of a service or a task. */
+/** Returns the credentials that match the image's registry. */
 export function loginFor(
   { Command: { Image } }: ServiceSpec["Container"],
   logins: readonly AuthConfig[],
@@ -87,7 +87,7 @@ export function loginFor(
     : logins.find(({ Registry }) => Registry === parseImageName(Image).registry);
 }
 
-/** Returns the data of a task's secret or config in base64, for the task's node. Throws TASK_NOT_FOUND and SECRET_NOT_FOUND. */
+/** Returns a secret or config (base64) for a node's task. Throws TASK_NOT_FOUND or SECRET_NOT_FOUND. */
 export function secretOfTask(reader: StoreReader, node: Id, task: Id, secret: Id): string {
   const isOfTask =
     templateToStart(reader, node, task).secrets?.some((file) => file.secret === secret) === true;
@@ -96,13 +96,13 @@ export function secretOfTask(reader: StoreReader, node: Id, task: Id, secret: Id
   throw new WeftError("SECRET_NOT_FOUND", "a secret or a config of the task has been removed");
 }
 
-/** Returns the login for a task's image, for the task's node. Throws TASK_NOT_FOUND. */
+/** Returns the registry credentials for a node's task. Throws TASK_NOT_FOUND. */
 export function loginOfTask(reader: StoreReader, node: Id, task: Id): AuthConfig | undefined {
   const { service, container } = templateToStart(reader, node, task);
   return loginFor(container, loginTable.get(reader, service) ?? []);
 }
 
-/** A node that was drained, or whose task has ended, has no more right to the task's secrets. */
+/** A node loses access to a task's secrets once the task has exited or been told to stop. */
 function templateToStart(reader: StoreReader, node: Id, id: Id): TaskTemplate {
   const task = taskTable.get(reader, taskKey({ id, node }));
   if (task !== undefined && task.spec.desiredState === "running" && !hasEnded(task))

@@ -3,24 +3,24 @@ import { hasEnded, type TaskRecord } from "../records.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import { isIgnored } from "./silent-nodes.ts";
 
-/** How long a node that has rejected a task comes last for the same service, in ms. */
+/** How long a node is deprioritized for a service after rejecting one of its tasks. */
 const avoidMs = 600_000;
 
-/** How the nodes have fared with the tasks of one `version` of a service. */
+/** Per-node outcomes for the tasks of one service version. */
 interface Attempts {
-  /** When each node has last rejected such a task, in ms since 1970. */
+  /** When each node last rejected a task, in Unix ms. */
   readonly rejections: Map<Id, number>;
-  /** Whether a node has got such a task to run. Absent while it has none. */
+  /** Whether any task has reached `running` on each node. No entry if the node has no task. */
   readonly hasStarted: Map<Id, boolean>;
 }
 
-/** Where the tasks of one service are, and which nodes have lately rejected them. */
+/** Tracks how a service's tasks are spread across nodes, and which nodes recently rejected them. */
 export class ServiceSpread {
   readonly #counts = new Map<Id, number>();
-  /** Only the versions of which a task was rejected. */
+  /** Only includes versions that have had a rejection. */
   readonly #attempts = new Map<number, Attempts>();
 
-  /** `slots` has the tasks of each slot. */
+  /** `slots` is the service's tasks, grouped by slot. */
   constructor(slots: readonly (readonly TaskRecord[])[], cluster: ClusterView) {
     for (const tasks of slots)
       for (const task of tasks)
@@ -37,7 +37,7 @@ export class ServiceSpread {
       );
   }
 
-  /** Counts a task. `slot` has all tasks of its slot. */
+  /** Counts a task. `slot` is the list of all tasks in its slot. */
   add(task: TaskRecord, slot: readonly TaskRecord[]): void {
     const { node } = task;
     const { version, serviceVersion } = task.spec;
@@ -45,26 +45,27 @@ export class ServiceSpread {
     if (node === undefined || hasEnded(task)) return;
     const hasStarted = this.#attempts.get(version)?.hasStarted;
     hasStarted?.set(node, hasStarted.get(node) === true || state === "running");
-    // During a start-first update, an older task of the slot runs too, but it will go.
+    // Don't count an old task that a start-first update is about to replace.
     const isNewer = (other: TaskRecord) =>
       other.spec.serviceVersion > serviceVersion && other.spec.desiredState === "running" && !hasEnded(other);
     if (task.spec.desiredState === "running" && !slot.some(isNewer))
       this.#counts.set(node, this.count(node) + 1);
   }
 
-  /** Returns how many tasks of the service a node will keep. */
+  /** Returns the service's task count on a node, excluding tasks being stopped or replaced. */
   count(node: Id): number {
     return this.#counts.get(node) ?? 0;
   }
 
-  /** Returns when a node has lately rejected a task of a version, in ms since 1970, or 0. The node may lack the program or the port. */
+  /** Returns when a node last rejected this version (say, for a missing binary), in Unix ms, or 0. */
   rejectedAt(node: Id, version: number): number {
     return this.#attempts.get(version)?.rejections.get(node) ?? 0;
   }
 
   /**
-   * Whether a node comes last for the tasks of a version. After rejections, a node that still tries its first such task is no better than
-   * those that have rejected one. Otherwise it would get all tasks, also if the cause is gone everywhere.
+   * Whether a node is deprioritized for this version. Once there have been rejections, so is a node still
+   * starting its first task. Otherwise it would receive every task, even if the problem had been fixed
+   * everywhere.
    */
   isAvoided(node: Id, version: number): boolean {
     const attempts = this.#attempts.get(version);
@@ -85,8 +86,8 @@ export class ServiceSpread {
 }
 
 /**
- * A node that has rejected a task and then runs one shows that the cause has changed. So all earlier rejections say nothing any more:
- * the cause may be gone on the other nodes too.
+ * Clears all rejections that predate a recovery. If a node runs a task after rejecting one, the problem may
+ * be fixed on the other nodes too.
  */
 function forgetOutdated(rejections: Map<Id, number>, running: readonly TaskRecord[]): void {
   const recoveries = new Map<Id, number>();

@@ -26,37 +26,37 @@ import { isWanted } from "./slot.ts";
 import { byAge, type TaskIndex } from "./task-index.ts";
 import { isUpdating } from "./update.ts";
 
-/** A service with what its tasks and the nodes have reported. */
+/** A service record plus the status derived from task and node reports. */
 export interface ServiceStatus extends ServiceRecord {
   readonly virtuals: readonly VirtualService[];
-  /** The numbers of tasks that run, and that should run. */
+  /** Running and desired task counts. */
   readonly running: number;
   readonly desired: number;
-  /** Whether the last change has reached all tasks. */
+  /** Whether all tasks have converged on the latest spec. */
   readonly isSettled: boolean;
   /** Whether every running task has outlasted the monitor period. */
   readonly isStable: boolean;
-  /** The name of the task whose output may explain the first problem, or else the failed update. */
+  /** The task whose logs may explain the first problem or, failing that, the failed update. */
   readonly failedTask: string | undefined;
   readonly warnings: readonly string[];
   /** The hostname of the node that runs all replicas, if other nodes could run some. */
   readonly crowdedNode: string | undefined;
-  /** Why tasks are missing. */
+  /** Reasons why tasks are not running. */
   readonly problems: readonly string[];
-  /** Why published ports are closed on some nodes, or in some tasks. */
+  /** Reasons why published ports are unreachable on some nodes or tasks. */
   readonly closedPorts: readonly PortProblem[];
 }
 
-/** What the status of each service needs to know of the nodes. */
+/** Node state shared by all service status computations. */
 interface NodesView {
   readonly all: readonly NodeRecord[];
   readonly notDown: readonly NodeRecord[];
   readonly ready: ReadonlySet<Id>;
-  /** The ports of the routing mesh that nodes could not open. `virtual` is the id of a VirtualService. */
+  /** Routing mesh ports that nodes failed to open. `virtual` is a VirtualService ID. */
   readonly closedPorts: readonly (PortProblem & { readonly virtual: Id })[];
 }
 
-/** Returns how services are. `index` has to match `reader`. `now` is in ms since 1970. */
+/** Computes service statuses. `index` must be consistent with `reader`; `now` is in Unix ms. */
 export function statusOfServices(
   reader: StoreReader,
   index: TaskIndex,
@@ -74,7 +74,7 @@ export function statusOfServices(
   );
 }
 
-/** Returns what the nodes say about their ports. A node without a port's address is no problem while another node has the address. */
+/** Collects port errors from nodes. A missing bind address only counts if no node has it. */
 function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): NodesView["closedPorts"] {
   const reports = nodes.map(({ id, hostname }) => ({
     hostname,
@@ -117,7 +117,7 @@ function statusOfService(
   const ports = nodes.closedPorts
     .filter(({ virtual }) => virtuals.some(({ id }) => id === virtual))
     .map(({ Code, Message }) => [Message, { Code, Message }] as const);
-  // The start time is from another manager's clock, which may be ahead.
+  // The start time may come from another manager, whose clock may be ahead.
   const isMonitored = ({ status }: TaskRecord) =>
     Math.abs(now - (status.runningSince ?? 0)) < spec.Update.Monitor * 1000;
   const reasonOf = ({ node, status }: TaskRecord) => {
@@ -127,7 +127,7 @@ function statusOfService(
       (known ? `node ${known.node.hostname} is ${known.status.state}: ${known.status.reason}` : status.state)
     );
   };
-  // Operators scale to zero before they touch the files, so that must not succeed on a guess.
+  // Operators scale to zero before touching volume data, so every writer must be confirmed stopped.
   const writers =
     spec.Replicas > 0 ? [] : index.tasksOf(service.id).filter((task) => isWriter(task) && mayBeRunning(task));
   const problems = [
@@ -177,7 +177,7 @@ function crowdedNode(
   return nodes.all.some(hasRoom) ? nodes.all.find(({ id }) => id === used)?.hostname : undefined;
 }
 
-/** Goes once through a service's tasks. The tasks of removed slots count as stopping, also before the manager has decided so. */
+/** Summarizes a service's tasks. Those in scaled-down slots already count as stopping. */
 function surveyTasks(
   service: ServiceRecord,
   virtuals: readonly VirtualService[],
@@ -190,7 +190,7 @@ function surveyTasks(
       .map((template) => [template.id, digestOf(publishedPorts(virtuals, template))]),
   );
   const [running, culprits]: [TaskRecord[], TaskRecord[]] = [[], []];
-  /** The slots whose task runs, or has done its work. */
+  /** Slots whose task is running or has completed. */
   const served = new Set<SlotKey>();
   let isMoving = false;
   for (const [key, tasks] of index.slotsOf(service.id)) {
@@ -202,7 +202,7 @@ function surveyTasks(
       if (runs || (shouldRun && task.status.state === "complete")) served.add(key);
       const isOnItsWay =
         !hasEnded(task) && (!runs || awaitsCheck(task, digests.get(task.spec.template) ?? ""));
-      // Nobody waits for a node that cannot stop its tasks now.
+      // Don't wait on nodes that are not ready, since they cannot stop their tasks.
       isMoving ||= isOnItsWay && (task.node === undefined || ready.has(task.node));
     }
     const culprit = exists ? culpritOf(tasks, service, ready) : undefined;
@@ -211,7 +211,7 @@ function surveyTasks(
   return { running, served, culprits, isMoving };
 }
 
-/** Returns the task of a slot that tells why its newest task does not run, unless that task is simply on its way. */
+/** Returns the task that explains why a slot isn't running, unless it is just starting normally. */
 function culpritOf(
   slot: readonly TaskRecord[],
   service: ServiceRecord,
@@ -223,12 +223,12 @@ function culpritOf(
   const isStarting = !hasEnded(task) && task.status.state !== "running";
   const cannotMove = task.onlyNode !== undefined || task.status.state === "starting";
   if (isStarting && cannotMove && task.node !== undefined && !ready.has(task.node)) return task;
-  if (isUpdating(service)) return undefined; // the update decides what follows a failure
+  if (isUpdating(service)) return undefined; // the update handles failures itself
   if (hasFailed(task) || isStuck(task)) return task;
   return task.status.state === "pending" && task.spec.notBefore > 0 ? slot.findLast(hasEnded) : undefined;
 }
 
-/** Says why clients do not reach tasks that run. Tasks with the same reason share a line. */
+/** Explains why running tasks are unreachable on their published ports, grouped by reason. */
 function deafTasks(service: string, running: readonly TaskRecord[]): readonly PortProblem[] {
   const reasons = new Map<string, Pick<TaskRecord, "name" | "status"> & { readonly count: number }>();
   for (const { name, status } of running.filter((task) => task.status.message !== "").sort(byAge))

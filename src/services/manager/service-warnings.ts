@@ -12,7 +12,7 @@ import { type ServiceRecord, virtualTable } from "../records.ts";
 import { mayPersistWrites } from "../storage.ts";
 import { mayRunOn } from "./constraints.ts";
 
-/** Returns what a user should know about a service that is in the records. */
+/** Returns user-facing configuration warnings for a stored service. */
 export function serviceWarnings(reader: StoreReader, service: ServiceRecord): string[] {
   return [
     ...sharedNames(reader, service),
@@ -33,7 +33,7 @@ function overlappingWriters({ Name, Container, Update }: ServiceSpec): readonly 
   ];
 }
 
-/** Docker knows nothing of weft's services, and neither does the discovery socket of a worker. */
+/** Warns about mounted sockets that can't list services: Docker's own, or weft's on a worker. */
 function blindSockets(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Container } = service.spec;
   const sources = Container.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
@@ -56,7 +56,7 @@ function unusedLogDriver({ Name, Container: { LogConfig } }: ServiceSpec): reado
   ];
 }
 
-/** A network may be older than the node whose way is too narrow for it. */
+/** Warns about low MTUs, since a node with a low path MTU may have joined after network creation. */
 function narrowNetworks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   return virtualTable.list(reader, id).flatMap((virtual) => {
     const network = networkTable.get(reader, virtual.network);
@@ -69,8 +69,8 @@ function narrowNetworks(reader: StoreReader, { id, spec }: ServiceRecord): reado
 }
 
 /**
- * Within one stack, or among services without a stack, only the user can have chosen a shared alias. But an alias that is another
- * service's name does not do what the user expects.
+ * Warns about ambiguous DNS names. An alias shared within a stack, or among services with no stack, is
+ * assumed to be intentional unless it is also another service's name.
  */
 function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly string[] {
   const all = virtualTable.list(reader);
@@ -96,7 +96,7 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
   });
 }
 
-/** A task finds its own stack's service only on a network that both have. Otherwise the name may lead to a service of another stack. */
+/** Warns when an alias resolves to another stack, as the intended service shares no network. */
 function namesOfOtherStacks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   const stack = spec.Labels[stackLabel];
   if (stack === undefined) return [];
@@ -119,7 +119,7 @@ function namesOfOtherStacks(reader: StoreReader, { id, spec }: ServiceRecord): r
   return [...new Set(warnings)];
 }
 
-/** Tasks that wait for each other under the name of the ready ones would wait for ever. */
+/** Warns that `tasks.NAME` only lists ready tasks, so using it for peer discovery can deadlock. */
 function unreadyPeers({ Name, Container, Health, Ports }: ServiceSpec): readonly string[] {
   const { Image, Args, Env } = Container.Command;
   if (!Health?.Args?.length && Ports.length === 0 && Image === undefined) return []; // an image may have a health check

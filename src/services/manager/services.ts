@@ -39,31 +39,31 @@ import { TaskIndex, templateFor } from "./task-index.ts";
 import { recordReport } from "./task-reports.ts";
 import { checkVolumePlacement } from "./volume-checks.ts";
 
-/** The longest pause of the orchestrator, in ms. The orchestrator plans by the wall clock, which may jump. */
+/** Maximum orchestrator sleep. Its timers use the wall clock, which can jump. */
 const checkClockEveryMs = 5000;
-/** How long a leader whose host shuts down waits for the successors of its tasks, and how often it looks, in ms. */
+/** On host shutdown, how long a leader waits for replacement tasks, and the polling interval. */
 const successorsMs = 5000;
 const checkSuccessorsEveryMs = 200;
 
-/** The services of each manager. Each instance indexes all tasks, so the callers of one manager share an instance. */
+/** One shared instance per manager, because each instance indexes every task. */
 const ofManagers = new WeakMap<ManagerParts, Services>();
 
-/** The services of the cluster and their tasks, as users and nodes change them. */
+/** Manager-side operations on services and tasks. */
 export class Services {
   readonly #manager: ManagerParts;
   readonly #store: Store;
   readonly #parts: ServiceParts;
-  /** That of the last time in which this manager has led. */
+  /** The orchestrator from this manager's most recent term as leader. */
   #orchestrator: Orchestrator | undefined;
 
-  /** Reads all tasks. Throws STORE. */
+  /** Builds the task index. Throws STORE. */
   constructor(manager: ManagerParts, parts: Omit<ServiceParts, "index">) {
     this.#manager = manager;
     this.#store = manager.store;
     this.#parts = { ...parts, index: new TaskIndex(manager.store) };
   }
 
-  /** Returns the services of a manager. */
+  /** Returns the shared instance for a manager. */
   static of(manager: ManagerParts): Services {
     const services =
       ofManagers.get(manager) ??
@@ -76,12 +76,11 @@ export class Services {
     return services;
   }
 
-  /** Returns all services. */
   all(): readonly ServiceRecord[] {
     return serviceTable.list(this.#store);
   }
 
-  /** Returns all tasks, also ended ones. */
+  /** Returns all tasks, including finished ones. */
   tasks(): readonly TaskRecord[] {
     return taskTable.list(this.#store);
   }
@@ -90,22 +89,22 @@ export class Services {
     return this.#parts.index;
   }
 
-  /** Returns a task with what it runs. */
+  /** Returns a task with its template expanded. */
   filled(task: TaskRecord): FilledTask {
     return fillTask(task, templateFor(this.#store, task), task.node && nodeTable.get(this.#store, task.node));
   }
 
-  /** Finds a service by its name, its id, or the beginning of its id. Throws SERVICE_NOT_FOUND and AMBIGUOUS_ID. */
+  /** Finds a service by name, ID or ID prefix. Throws SERVICE_NOT_FOUND or AMBIGUOUS_ID. */
   find(reference: string): ServiceRecord {
     return findIn(this.#store, reference);
   }
 
-  /** Returns the status of each service, as listings show it. */
+  /** Returns each service's status as shown in listings. */
   status(services = this.all()): readonly ServiceStatus[] {
     return statusOfServices(this.#store, this.index, services, this.#parts.clock.now());
   }
 
-  /** Creates a service. Its tasks start soon after, and may pull with one of `logins`. Throws the errors of {@link putService}. */
+  /** Creates a service, whose tasks start asynchronously. See {@link putService} for errors. */
   create(
     spec: ServiceSpec,
     logins: readonly AuthConfig[] = [],
@@ -121,8 +120,8 @@ export class Services {
   }
 
   /**
-   * Changes a service. If the change concerns its tasks, they are replaced as `spec.Update` says. Throws SERVICE_NOT_FOUND,
-   * SERVICE_CHANGED if its version is no longer `version`, and the errors of {@link putService}.
+   * Updates a service, starting a rolling update per `spec.Update` if its tasks are affected. Throws
+   * SERVICE_NOT_FOUND, SERVICE_CHANGED if `version` is stale, or any error from {@link putService}.
    */
   update(
     reference: string,
@@ -146,7 +145,7 @@ export class Services {
     });
   }
 
-  /** Gives a service its former configuration. Throws SERVICE_NOT_FOUND, and the errors of {@link rollbackService}. */
+  /** Restores the previous spec. Throws SERVICE_NOT_FOUND or {@link rollbackService} errors. */
   rollBack(reference: string): Promise<ServiceRecord> {
     return this.#change((transaction) => {
       const service = rollbackService(transaction, this.#parts, findIn(transaction, reference));
@@ -155,7 +154,7 @@ export class Services {
     });
   }
 
-  /** Removes a service. Its tasks end soon after. Throws SERVICE_NOT_FOUND. */
+  /** Removes a service. Its tasks are stopped asynchronously. Throws SERVICE_NOT_FOUND. */
   remove(reference: string): Promise<void> {
     return this.#change((transaction) => {
       const service = findIn(transaction, reference);
@@ -164,7 +163,7 @@ export class Services {
     });
   }
 
-  /** Creates or changes all networks and services of a stack, or none. Throws the errors of {@link putStack}. */
+  /** Deploys a stack atomically. See {@link putStack} for errors. */
   deploy(stack: StackRequest, claims: Claims = new Map()): Promise<readonly StackChange[]> {
     return this.#change((transaction) => {
       putClaims(transaction, claims);
@@ -172,7 +171,7 @@ export class Services {
     });
   }
 
-  /** Records what a node says about its tasks and ports. An ended task stays ended. */
+  /** Records a node's task and port status reports. Terminal task states are final. */
   report(node: Id, { Tasks, ClosedPorts }: TaskReports): Promise<void> {
     return this.#store.transact((transaction) => {
       if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, closedPortTable.get(transaction, node) ?? []))
@@ -181,7 +180,7 @@ export class Services {
     });
   }
 
-  /** Returns the job of a new leader that makes the tasks match the services and the nodes. `signal` fires when it no longer leads. */
+  /** Creates the orchestrator job for a new leader. `signal` aborts when leadership is lost. */
   orchestratorJob(signal: AbortSignal): LeaderJob {
     const orchestrator = new Orchestrator(this.#store, this.#parts);
     this.#orchestrator = orchestrator;
@@ -196,7 +195,7 @@ export class Services {
     };
   }
 
-  /** Moves the tasks of a leader that has said goodbye. Their successors may need addresses from this manager. */
+  /** Reschedules a stopping leader's tasks, and waits while replacements may need its addresses. */
   async handOver(reason: "restart" | "shutdown"): Promise<void> {
     await this.#orchestrator?.decideAll();
     const isPreparing = (task: TaskRecord) => task.spec.desiredState === "running" && isBeingPrepared(task);
@@ -205,7 +204,10 @@ export class Services {
       await waitUntil(this.#parts.clock, times, () => !this.tasks().some(isPreparing));
   }
 
-  /** Returns parts whose new networks do not hide the machines that these services name. The nodes tell of them only when tasks run. */
+  /**
+   * Returns dependencies that keep new subnets from shadowing external hosts named in `specs`. Nodes only
+   * report those hosts once the tasks are running.
+   */
   #partsFor(specs: readonly ServiceSpec[]): ServiceParts {
     const machines = specs.flatMap(({ Container }) => machinesIn(Container));
     return {
@@ -216,7 +218,7 @@ export class Services {
     };
   }
 
-  /** Runs a transaction that changes services. It may give them VIPs, and may leave versions of secrets without a use. */
+  /** Runs a service transaction that may allocate VIPs, and prunes unused secret versions. */
   #change<T>(work: (transaction: Transaction) => T): Promise<T> {
     return withFreeAddresses(this.#manager, () =>
       this.#store.transact(

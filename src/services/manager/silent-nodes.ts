@@ -1,4 +1,4 @@
-// The steps of orchestrate() for the tasks of nodes that are not ready.
+// The orchestrate() steps that handle tasks on unresponsive nodes.
 import type { NodeRecord } from "../../cluster/index.ts";
 import { wholeCheck } from "../../containers/index.ts";
 import { hasEnded, isBeingPrepared, mayReturn, type TaskRecord, type TaskTemplate } from "../records.ts";
@@ -6,14 +6,14 @@ import type { ClusterView } from "./cluster-view.ts";
 import { mayRunOn } from "./constraints.ts";
 import type { ServiceSlot, Slot } from "./slot.ts";
 
-/** How long a ready node may take to start a task, besides its health check, in ms. A large image takes minutes. */
+/** Task start timeout, excluding the health check. Pulling a large image can take minutes. */
 const startingMs = 1_800_000;
-/** How long an image's own health check may take, in ms. Only the node knows the check, and it keeps the check's limit itself. */
+/** Upper bound for an image-defined health check. Only the node knows and enforces the real one. */
 const imageCheckMs = 86_400_000;
-/** How much longer than its grace period a task may take to stop, in ms. Before the signal, its clients have to leave. */
+/** Extra time to stop beyond the grace period, since connections drain before the stop signal. */
 const stoppingMs = 30_000;
 
-/** Marks the tasks of nodes that are down or removed. The next steps replace them. A task that was running may still return. */
+/** Orphans tasks on down or removed nodes so they get replaced. Running ones may still recover. */
 export function giveUpLost(slot: Slot): void {
   for (const task of slot.tasks) {
     if (task.node === undefined || hasEnded(task)) continue;
@@ -29,7 +29,7 @@ export function giveUpLost(slot: Slot): void {
   }
 }
 
-/** Gives an orphaned task its slot back if its node returns with it before a successor runs. Gives the task up otherwise. */
+/** Reinstates an orphaned task if its node returns before a replacement runs, or else stops it. */
 export function settleOrphans(slot: ServiceSlot): void {
   const { cluster, service } = slot;
   for (const orphan of slot.tasks.filter(mayReturn)) {
@@ -50,7 +50,7 @@ export function settleOrphans(slot: ServiceSlot): void {
   }
 }
 
-/** Gives a task to another node if its node does not start it. A task of mode `global` has no other node. */
+/** Reschedules a task that its node is not starting. Global service tasks cannot move. */
 export function moveWaiting(slot: ServiceSlot): void {
   const task = slot.wanted.at(-1);
   const node = slot.cluster.node(task?.node);
@@ -74,7 +74,7 @@ function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | unde
   return cluster.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
 }
 
-/** Ends the tasks that never come to run. Otherwise a worker, or a download that hangs, would hold an update up without a word. */
+/** Rejects tasks that don't start in time, so a bad worker or hung pull can't stall an update. */
 export function rejectUnstarted(slot: Slot): void {
   const { cluster } = slot;
   for (const task of slot.tasks) {
@@ -98,17 +98,17 @@ export function rejectUnstarted(slot: Slot): void {
   }
 }
 
-/** Returns how long a task's health check may keep it from running, in ms. */
+/** Returns how long a health check may delay a task's `running` state. */
 function healthCheckMs({ status: { state } }: TaskRecord, { health, container }: TaskTemplate): number {
   const check = wholeCheck(health);
   if (container.Command.Image === undefined || health?.Args?.length === 0)
     return check === undefined
       ? 0
       : (check.StartPeriod + (check.Interval + check.Timeout) * check.Retries) * 1000;
-  return state === "starting" ? imageCheckMs : 0; // the image's times count for those that the service leaves out
+  return state === "starting" ? imageCheckMs : 0; // the image supplies any timings the service omits
 }
 
-/** Ends the tasks that a ready node does not stop. Otherwise a worker could keep its backends, and hold an update up for ever. */
+/** Orphans tasks that don't stop in time, so a worker can't keep its backends or stall an update. */
 export function endUnstopped(slot: Slot): void {
   const { cluster } = slot;
   for (const task of slot.tasks) {
@@ -128,7 +128,7 @@ export function endUnstopped(slot: Slot): void {
   }
 }
 
-/** Whether a node was told to stop a task long ago, and has not even said that it has got the task. */
+/** Whether a task is being stopped and its node failed to acknowledge it within the timeout. */
 export function isIgnored(task: TaskRecord, { now, assignedMs }: ClusterView): boolean {
   const { state, changed } = task.status;
   const { desiredState } = task.spec;

@@ -3,11 +3,11 @@ import type { SlotKey } from "../records.ts";
 
 const noSlots: ReadonlyMap<SlotKey, never> = new Map<SlotKey, never>();
 
-/** Values by service and slot. Services and slots stay in the order in which they came. */
+/** A map keyed by service and slot that preserves insertion order. */
 export class SlotMap<T> {
   readonly #services = new Map<Id, Map<SlotKey, T>>();
 
-  /** The services that have a value. */
+  /** IDs of the services that have at least one entry. */
   get services(): readonly Id[] {
     return [...this.#services.keys()];
   }
@@ -29,7 +29,7 @@ export class SlotMap<T> {
     return true;
   }
 
-  /** Deletes up to `count` slots of a service, and returns them. The service comes last then, so that a large one keeps no other waiting. */
+  /** Removes and returns up to `count` slots, then moves the service to the back for fairness. */
   takeFirst(service: Id, count: number): readonly SlotKey[] {
     const keys: SlotKey[] = [];
     for (const key of this.of(service).keys()) if (keys.push(key) >= count) break;

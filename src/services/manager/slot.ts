@@ -9,16 +9,16 @@ import {
 } from "../records.ts";
 import type { ClusterView } from "./cluster-view.ts";
 
-/** A task and its successors while the manager decides about them. Their service may have been removed. */
+/** A working copy of one replica's tasks during orchestration. Its service may have been removed. */
 export class Slot {
   readonly cluster: ClusterView;
   readonly serviceId: Id;
   readonly key: SlotKey;
-  /** The tasks as the records have them. */
+  /** The tasks as stored, before this pass. */
   readonly stored: readonly TaskRecord[];
   #tasks: readonly TaskRecord[];
   #due = Number.POSITIVE_INFINITY;
-  /** The templates of the tasks that no node can take, with the reasons. Slots with the same text wait for the same thing. */
+  /** The template and reason for each unschedulable task. Used to group slots for retries. */
   waitsFor = "";
 
   constructor(cluster: ClusterView, serviceId: Id, key: SlotKey, stored: readonly TaskRecord[]) {
@@ -29,34 +29,34 @@ export class Slot {
     this.#tasks = stored;
   }
 
-  /** All tasks as they are now, the oldest first. */
+  /** All tasks including this pass's changes, oldest first. */
   get tasks(): readonly TaskRecord[] {
     return this.#tasks;
   }
 
-  /** The tasks that should run, the oldest first. An ended task stays until it is replaced. Orphans are left out. */
+  /** Tasks that should be running, oldest first. Includes exited ones until replaced; no orphans. */
   get wanted(): readonly TaskRecord[] {
     return this.#tasks.filter(isWanted);
   }
 
-  /** When another decision is due, in ms since 1970. Infinity if only a change of the records makes one necessary. */
+  /** When to reconcile this slot again, in Unix ms. Infinity if only a store change requires it. */
   get due(): number {
     return this.#due;
   }
 
-  /** Asks for another decision at this time, in ms since 1970. */
+  /** Schedules another reconcile at `time`, in Unix ms. */
   lookAgainAt(time: number): void {
     if (time > this.cluster.now) this.#due = Math.min(this.#due, time);
   }
 
-  /** Changes fields of a task's spec. */
+  /** Patches a task's spec. */
   setSpec({ id }: TaskRecord, fields: Partial<TaskSpec>): void {
     const task = this.#tasks.find((one) => one.id === id);
     if (task === undefined || hasFields(task.spec, fields)) return;
     this.put(task, { ...task, spec: { ...task.spec, ...fields } });
   }
 
-  /** Changes fields of a task's status. */
+  /** Patches a task's status, updating its timestamp if the state changes. */
   setStatus({ id }: TaskRecord, fields: Partial<TaskStatus>): void {
     const task = this.#tasks.find((one) => one.id === id);
     if (task === undefined || hasFields(task.status, fields)) return;
@@ -91,7 +91,7 @@ export class Slot {
   }
 }
 
-/** A slot of a service that exists. */
+/** A slot whose service still exists. */
 export class ServiceSlot extends Slot {
   readonly service: ServiceRecord;
 
@@ -101,9 +101,9 @@ export class ServiceSlot extends Slot {
   }
 
   /**
-   * Adds a task in the place of `former`. It gets the service's current configuration, unless a paused update has not reached this slot:
-   * a restart must not spread a configuration that has failed. The failure count and delay in `more` apply only to another attempt
-   * at the same configuration.
+   * Adds a task to replace `former`. It uses the current service spec, unless a paused update has not reached
+   * this slot: restarts must not spread a failed spec. The failure count and delay in `more` only apply when
+   * retrying the same spec.
    */
   add(former?: TaskRecord, more: Partial<TaskSpec> = {}): void {
     const { cluster, service, key } = this;
@@ -120,7 +120,7 @@ export class ServiceSlot extends Slot {
       service: service.id,
       slot,
       onlyNode: typeof key === "number" ? undefined : key,
-      created: Math.max(cluster.now, (this.tasks.at(-1)?.created ?? 0) + 1), // after its predecessor, whatever clock that had
+      created: Math.max(cluster.now, (this.tasks.at(-1)?.created ?? 0) + 1), // sorts after its predecessor despite clock skew
       spec: {
         template,
         version,
@@ -142,12 +142,12 @@ function hasFields<T extends object>(record: T, fields: Partial<T>): boolean {
   return names.every((name) => deepEqual(fields[name], record[name]));
 }
 
-/** Whether a task is among those of {@link Slot.wanted}. */
+/** Whether a task belongs in {@link Slot.wanted}. */
 export function isWanted({ spec: { desiredState }, status: { state } }: TaskRecord): boolean {
   return desiredState === "running" && state !== "orphaned";
 }
 
-/** An update must not close a port that the former task had open. A service that goes back has no such duty. */
+/** In an update, but not a rollback, a new task must listen on every port the old one did. */
 function mustListen(
   { spec, update, taskVersion }: ServiceRecord,
   former: TaskRecord,

@@ -12,13 +12,13 @@ import {
 import { digestsOf, type Policy, selects } from "../../policy/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 
-/** The policies that a stack should have, and what the nodes have said about them. */
+/** A stack's desired policies, and the node survey to validate them against. */
 export interface StackPolicies {
   readonly put: readonly Policy[];
   readonly survey: Survey;
 }
 
-/** Returns the names of a stack's policies that are not among `kept`. */
+/** Returns the names of a stack's policies that are not in `kept`. */
 export function otherPolicies(
   reader: StoreReader,
   stack: string,
@@ -28,7 +28,10 @@ export function otherPolicies(
   return own.map(({ policy }) => policy.name).filter((name) => !kept.some((policy) => policy.name === name));
 }
 
-/** Creates or changes a stack's policies. Its networks have to exist. Those that it calls removed still hold: see prunePolicies(). Throws POLICY_REJECTED. */
+/**
+ * Creates or updates a stack's policies. Its networks must already exist. Policies reported as removed stay
+ * in force until prunePolicies() runs. Throws POLICY_REJECTED.
+ */
 export function putStackPolicies(
   transaction: Transaction,
   {
@@ -86,7 +89,7 @@ export function putStackPolicies(
   ];
 }
 
-/** Returns a survey with the tasks that the services will have, in place of those that they have now. */
+/** Replaces the services' current tasks in a survey with the ones this deployment will create. */
 function withTasks(survey: Survey, stack: string, services: readonly ServiceSpec[]): Survey {
   const selectors = services.map(({ Name }) => digestsOf({ service: Name }));
   const others = survey.containers.filter(

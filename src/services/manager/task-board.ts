@@ -12,26 +12,26 @@ import { ClusterView, type OrchestratorFacts } from "./cluster-view.ts";
 import { ServiceSlot, Slot } from "./slot.ts";
 import type { TaskIndex } from "./task-index.ts";
 
-/** The slots of one service about which the manager has to decide. */
+/** A batch of one service's slots that need reconciling. */
 export interface DueSlots {
   readonly service: Id;
   readonly keys: readonly SlotKey[];
-  /** Whether no other slot of the service waits for a decision. */
+  /** Whether the service has no other slots queued. */
   readonly isComplete: boolean;
 }
 
-/** The slots about which the manager decides, and what it has changed. It changes neither the records nor the index. */
+/** The working set of one orchestration pass. Buffers changes, leaving store and index untouched. */
 export class TaskBoard extends ClusterView {
-  /** The updates that end, by the ids of their services. */
+  /** Rolling updates that end in this pass, by service ID. */
   readonly endedUpdates = new Map<Id, UpdateProgress>();
-  /** The volume bindings that this decision creates. */
+  /** Volume bindings created in this pass. */
   readonly bindings: Binding[] = [];
-  /** The services that have all their due slots on this board. */
+  /** Services whose queued slots are all included in this pass. */
   readonly completeServices: ServiceRecord[] = [];
   readonly #slots = new Map<Id, Map<SlotKey, Slot>>();
   readonly #all: Slot[] = [];
 
-  /** `index` has to match `reader`. */
+  /** `index` must be consistent with `reader`. */
   constructor(reader: StoreReader, index: TaskIndex, due: readonly DueSlots[], facts: OrchestratorFacts) {
     super(reader, index, facts);
     for (const { service: id, keys, isComplete } of due) {
@@ -46,22 +46,22 @@ export class TaskBoard extends ClusterView {
     }
   }
 
-  /** The ids of the services on this board. */
+  /** IDs of the services in this pass. */
   get services(): readonly Id[] {
     return [...this.#slots.keys()];
   }
 
-  /** The slots that were due, and those that have changed. */
+  /** The dequeued slots, plus any added during the pass. */
   get slots(): readonly Slot[] {
     return this.#all;
   }
 
-  /** Those of {@link slots} whose services exist. */
+  /** The {@link slots} whose service still exists. */
   get serviceSlots(): readonly ServiceSlot[] {
     return this.slots.filter((slot) => slot instanceof ServiceSlot);
   }
 
-  /** Returns a slot of a service. It gets onto this board if it is not there yet. */
+  /** Returns a service's slot, adding it to the board if necessary. */
   slot(service: ServiceRecord, key: SlotKey): ServiceSlot {
     const slots = this.#slots.get(service.id) ?? new Map<SlotKey, Slot>();
     const known = slots.get(key);
@@ -72,7 +72,7 @@ export class TaskBoard extends ClusterView {
     return slot;
   }
 
-  /** Returns the tasks of each slot of a service as they are now, also of the slots that are not on this board. */
+  /** Returns a service's current tasks by slot, including slots outside this pass. */
   tasksBySlot(service: Id): readonly (readonly TaskRecord[])[] {
     const own = this.#slots.get(service) ?? new Map<SlotKey, Slot>();
     const all = Array.from(own.values(), ({ tasks }) => tasks);
@@ -80,7 +80,7 @@ export class TaskBoard extends ClusterView {
     return all;
   }
 
-  /** Ends a service's update. With the state `rolling-back`, the service gets its former configuration. */
+  /** Ends a rolling update. The state `rolling-back` restores the service's previous spec. */
   endUpdate(service: ServiceRecord, update: UpdateProgress): void {
     this.endedUpdates.set(service.id, { ...update, changed: this.now });
   }

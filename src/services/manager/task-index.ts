@@ -13,7 +13,7 @@ import {
 import { NodeIndex } from "./node-index.ts";
 import { NodeLoad } from "./node-load.ts";
 
-/** A task's record before and after a commit. A task that gets its node has another key then, so it ends and begins. */
+/** A task before and after a commit. Assignment changes its key, so it shows as delete plus add. */
 export interface TaskChange {
   readonly before: TaskRecord | undefined;
   readonly after: TaskRecord | undefined;
@@ -21,29 +21,29 @@ export interface TaskChange {
 
 /** The tasks of one service. */
 interface ServiceEntry {
-  /** In each slot, the oldest task comes first. */
+  /** Tasks by slot, oldest first. */
   readonly slots: Map<SlotKey, readonly TaskRecord[]>;
-  /** Each with the number of its tasks, and of those that run or may return. */
+  /** Templates with their total and live (unfinished or recoverable) task counts. */
   readonly templates: Map<Id, { readonly template: TaskTemplate; tasks: number; live: number }>;
 }
 
 /**
- * The tasks of a manager's store by service and slot, and the nodes with their load. It follows each commit, so no question needs a look at
- * all tasks. A transaction that uses it needs the option `afterWatchers`.
+ * An in-memory index of tasks by service and slot, and of nodes and their load. Updated on every commit so
+ * that queries never scan all tasks. Transactions that use it must set `afterWatchers`.
  */
 export class TaskIndex {
   readonly changes = new Events<TaskChange>();
   readonly load = new NodeLoad();
   readonly nodes: NodeIndex;
   readonly #store: Store;
-  /** By the keys of their records. */
+  /** Keyed by store key. */
   readonly #tasks = new Map<string, TaskRecord>();
   readonly #services = new Map<Id, ServiceEntry>();
 
-  /** Reads all tasks. It follows them as long as the store is open. Throws STORE. */
+  /** Loads all tasks and watches them for as long as the store is open. Throws STORE. */
   constructor(store: Store) {
     this.#store = store;
-    for (const [key, task] of taskTable.entries(store)) this.#take(key, task); // first, so that an error leaves no watcher
+    for (const [key, task] of taskTable.entries(store)) this.#take(key, task); // first, so that an error leaks no watcher
     this.nodes = new NodeIndex(store);
     taskTable.watch(store, (keys, values) => {
       for (const [at, key] of keys.entries())
@@ -51,22 +51,22 @@ export class TaskIndex {
     });
   }
 
-  /** The services that have tasks. Some may have been removed. */
+  /** IDs of the services that have tasks, including removed services. */
   get services(): readonly Id[] {
     return [...this.#services.keys()];
   }
 
-  /** Returns a service's slots that have tasks. In each slot, the oldest task comes first. */
+  /** Returns a service's tasks by slot, oldest first. Empty slots are omitted. */
   slotsOf(service: Id): ReadonlyMap<SlotKey, readonly TaskRecord[]> {
     return this.#services.get(service)?.slots ?? new Map();
   }
 
-  /** Returns a service's tasks, also ended ones. */
+  /** Returns a service's tasks, including finished ones. */
   tasksOf(service: Id): readonly TaskRecord[] {
     return [...this.slotsOf(service).values()].flat();
   }
 
-  /** Returns the templates of a service's tasks. With `onlyLive`, only of those that have not ended or may return. */
+  /** Returns a service's task templates. `onlyLive` ignores tasks that have finished for good. */
   templatesOf(service: Id, { onlyLive = false } = {}): readonly TaskTemplate[] {
     const entries = [...(this.#services.get(service)?.templates.values() ?? [])];
     return entries.filter(({ live }) => live > 0 || !onlyLive).map(({ template }) => template);
@@ -81,7 +81,7 @@ export class TaskIndex {
     this.changes.emit({ before, after });
   }
 
-  /** Adds a task. With the sign -1, removes it. */
+  /** Adds a task to the index, or removes it if `sign` is -1. */
   #count(task: TaskRecord, sign: 1 | -1): void {
     const { slots, templates }: ServiceEntry = this.#services.get(task.service) ?? {
       slots: new Map(),
@@ -107,7 +107,7 @@ export class TaskIndex {
   }
 }
 
-/** Returns a task's template from a manager's records. Throws STORE if it is missing. */
+/** Looks up a task's template. Throws STORE if it is missing. */
 export function templateFor(reader: StoreReader, { name, spec: { template } }: TaskRecord): TaskTemplate {
   const found = templateTable.get(reader, template);
   if (found === undefined)
@@ -115,7 +115,7 @@ export function templateFor(reader: StoreReader, { name, spec: { template } }: T
   return found;
 }
 
-/** Compares tasks so that the oldest comes first, and all managers have the same order. */
+/** Sorts tasks oldest first, with tiebreakers so that all managers agree on the order. */
 export function byAge(a: TaskRecord, b: TaskRecord): number {
   return a.created - b.created || a.slot - b.slot || (a.id < b.id ? -1 : Number(a.id > b.id));
 }

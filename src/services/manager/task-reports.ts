@@ -16,7 +16,7 @@ import {
 } from "../records.ts";
 import { bindingKey, bindingTable } from "../storage.ts";
 
-/** Records a node's report about one of its tasks. `now` is in ms since 1970. */
+/** Records a node's status report for one of its tasks. `now` is in Unix ms. */
 export function recordReport(transaction: Transaction, node: Id, report: TaskReport, now: number): void {
   const key = taskKey({ id: report.Task, node });
   const task = taskTable.get(transaction, key);
@@ -26,7 +26,7 @@ export function recordReport(transaction: Transaction, node: Id, report: TaskRep
   const spec = hasReplacement ? { ...task.spec, desiredState: "shutdown" as const } : task.spec;
   taskTable.put(transaction, key, { ...task, spec, status });
 
-  // A task whose container could not start has written nothing, so the bindings that it created protect nothing.
+  // A task whose container never started wrote no data, so drop the volume bindings it created.
   if (task.status.state !== "ready" || report.State !== "rejected" || task.spec.desiredState !== "running")
     return;
   for (const [name, binding] of bindingTable.entries(transaction, bindingKey(serviceNameOf(task), task.slot)))
@@ -37,7 +37,7 @@ export function recordReport(transaction: Transaction, node: Id, report: TaskRep
 function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskStatus | undefined {
   const { State } = report;
   const known = task.status;
-  if (State === "orphaned") return undefined; // only a manager decides that
+  if (State === "orphaned") return undefined; // only managers may set this
   const reported: TaskStatus = {
     ...known,
     state: State,
@@ -59,6 +59,6 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     return { ...known, presumedEnd: { ...known.presumedEnd, isRefuted: true } };
   }
   if (hasEnded(task)) return confirmsEnd(task, report) ? { ...known, presumedEnd: undefined } : undefined;
-  // A delayed report must not take a task back to an earlier state.
+  // A delayed report must not move a task back to an earlier state.
   return TaskState.options.indexOf(State) > TaskState.options.indexOf(known.state) ? reported : undefined;
 }

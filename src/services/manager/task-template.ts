@@ -6,7 +6,7 @@ import { SecretFile } from "../../secrets/index.ts";
 import { namedLabels } from "../placeholders.ts";
 import { type ServiceRecord, shortServiceId, type TaskTemplate } from "../records.ts";
 
-/** Returns the part of a configuration whose change replaces the tasks. */
+/** Returns the fields of a service spec that require replacing tasks when they change. */
 export function taskSettings({
   Container,
   Ports,
@@ -32,7 +32,7 @@ export function taskSettings({
   };
 }
 
-/** Returns the template of a service's new tasks. `networks` has to include the service's networks. */
+/** Builds the template for a service's new tasks. `networks` must include all of its networks. */
 export function templateOf({ id, spec }: ServiceRecord, networks: readonly ClusterNetwork[]): TaskTemplate {
   const isUsed = ({ name }: ClusterNetwork) =>
     spec.Container.Networks.some(({ Network }) => Network === name);

@@ -3,17 +3,17 @@ import { isWanted, type ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
 
-/** No task has this slot. A decision that concerns a whole service is due there. */
+/** A pseudo-slot with no tasks, used to queue service-wide work. */
 export const wholeService = 0;
 
-/** Whether a service's tasks are being replaced. */
+/** Whether a rolling update or rollback is in progress. */
 export function isUpdating({ update }: Pick<ServiceRecord, "update">): boolean {
   return update?.state === "updating" || update?.state === "rolling-back";
 }
 
 /**
- * Replaces tasks that were created from another configuration, some at a time. When a new task fails, the update pauses or goes
- * back, as the service says. This step looks at all slots of the service.
+ * Advances a rolling update by replacing outdated tasks in batches. If a new task fails, applies the
+ * service's failure action. Scans all of the service's slots.
  */
 export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const { update, taskVersion, spec } = service;
@@ -25,13 +25,13 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
     version === taskVersion && serviceVersion >= update.since;
   const slots = board.tasksBySlot(service.id);
 
-  // A task that is restarted after every end is meant to go on running, so status 0 is a failure too.
+  // With restart condition `any`, the task should keep running, so exit code 0 is a failure too.
   const isFailure = (task: TaskRecord) =>
     hasFailed(task) ||
     isStuck(task) ||
     (task.status.state === "complete" && spec.Restart.Condition === "any");
   const failures = slots.flatMap((tasks) => tasks.filter((task) => isNew(task) && isFailure(task)));
-  // While there was no leader, no node could report a failure.
+  // Restart the monitor period on a new leader, since failures may have gone unreported.
   const monitoredUntil = ({ status }: TaskRecord) =>
     Math.max(status.runningSince ?? Number.POSITIVE_INFINITY, leadsSince) + Monitor * 1000;
   const [failed] = failures.filter((task) => task.status.changed <= monitoredUntil(task)).sort(byAge);
@@ -46,7 +46,7 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   }
 
   const newest = slots.flatMap((tasks) => tasks.findLast(isWanted) ?? []);
-  // An update that goes on after a pause finds the slots that have failed before. Each gets a new attempt, or its attempt is watched.
+  // When a paused update resumes, slots that failed earlier are either retried or monitored.
   const isBetweenAttempts = (task: TaskRecord) =>
     isFailure(task) || (task.status.state === "pending" && task.spec.notBefore > 0);
   const isOutdated = (task: TaskRecord) =>
@@ -68,7 +68,7 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   if (outdated.length + busy.length === 0)
     board.endUpdate(service, { ...update, ...outcome, state: isGoingBack ? "rolled-back" : "completed" });
 
-  // A slot that serves nobody need not wait for its turn.
+  // Slots with no running task are updated immediately, regardless of parallelism.
   const serving = new Set(
     slots
       .flat()
@@ -87,8 +87,9 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
 }
 
 /**
- * Orders the outdated tasks that can be replaced now: failed attempts first, then the oldest. A global service's tasks on paused or absent
- * nodes would stall the update, so they wait until everything else is done.
+ * Orders the outdated tasks that can be replaced now: failed attempts first, then the oldest. A global
+ * service's tasks on paused or absent nodes would stall the update, so they wait until everything else is
+ * done.
  */
 function dueFirst(board: TaskBoard, outdated: readonly TaskRecord[], isBusy: boolean): readonly TaskRecord[] {
   const available = outdated.filter(

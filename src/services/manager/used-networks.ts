@@ -7,14 +7,14 @@ import { gatewayNetworkOf } from "../gateway-network.ts";
 import { type ServiceRecord, serviceTable, virtualTable } from "../records.ts";
 import type { TaskIndex } from "./task-index.ts";
 
-/** A network on which a service has its names and VIPs. */
+/** A network on which a service has DNS names and VIPs. */
 export interface UsedNetwork {
   readonly network: ClusterNetwork;
-  /** Whether the routing mesh leads into this network, because some tasks have their default route there. */
+  /** Whether the routing mesh uses this network, because it is some task's default route. */
   readonly hasMesh: boolean;
 }
 
-/** Returns those of `networks` that a service's configuration or its tasks have. They differ until an update has replaced all tasks. */
+/** Returns the networks used by a service's spec or its live tasks, which can differ mid-update. */
 export function usedNetworks(
   networks: readonly ClusterNetwork[],
   index: TaskIndex,
@@ -37,7 +37,7 @@ export function usedNetworks(
   }));
 }
 
-/** Takes from a service what only its ended tasks have needed. */
+/** Releases the networks and mesh ports that only a service's finished tasks were using. */
 export function leaveUnusedNetworks(transaction: Transaction, index: TaskIndex, id: Id): void {
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;

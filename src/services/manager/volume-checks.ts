@@ -1,4 +1,4 @@
-// What a command that changes a service checks and says about the service's volumes.
+// Volume validation and notices for commands that create or update a service.
 
 import type { ServiceSpec } from "../../api/index.ts";
 import { nodeTable } from "../../cluster/index.ts";
@@ -16,7 +16,7 @@ import {
 import { matches, mayRunOn } from "./constraints.ts";
 import { isOn, isRequired, locateVolumes, nodeNames, type VolumeLocation } from "./volume-placement.ts";
 
-/** Throws VOLUME_CONFLICT if a slot could not run where its data is, or if it is unclear which copy it should use. */
+/** Throws VOLUME_CONFLICT if a slot cannot run where its data is, or the right copy is ambiguous. */
 export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord): void {
   const { Name, Constraints, Replicas } = service.spec;
   const where = (location: VolumeLocation) => `volume ${location.name} is on ${nodeNames(reader, location)}`;
@@ -53,7 +53,7 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
   }
 }
 
-/** Throws VOLUME_CONFLICT if a node that could run a service has not said whether it has a volume. */
+/** Throws VOLUME_CONFLICT if an eligible node has not reported whether it has the volume. */
 export function refuseUncheckedNodes(reader: StoreReader, service: ServiceRecord, volume: string): void {
   const silent = claimants(reader, volume, "unknown").find((node) => mayRunOn(service, node));
   if (silent !== undefined)
@@ -64,8 +64,8 @@ export function refuseUncheckedNodes(reader: StoreReader, service: ServiceRecord
 }
 
 /**
- * Throws VOLUME_CONFLICT if a new service of a stack looks like a renamed one. `leftovers` are the services that are no longer in the
- * stack's files but keep running, so both would write to the same data.
+ * Throws VOLUME_CONFLICT if a new stack service looks like a rename that would leave two writers on the same
+ * data. `leftovers` are running services that are no longer in the Compose files.
  */
 export function refuseRenamedWriter(
   { Name, Container }: ServiceSpec,
@@ -80,11 +80,11 @@ export function refuseRenamedWriter(
         );
 }
 
-/** Describes how volumes affect a service's placement. A command prints only the notices that its change has caused. */
+/** Describes how volumes affect a service's placement. Commands print only the new notices. */
 export function volumeNotices(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Mode, Constraints } = service.spec;
   if (Mode === "global" || localVolumes(service, 1).length === 0) return [];
-  const slots = new Set([1, ...statefulSlots(service)]); // scaling to zero and back changes no notice
+  const slots = new Set([1, ...statefulSlots(service)]); // keeps notices stable when scaled to zero
   const locations = [...slots].flatMap((slot) => locateVolumes(reader, service, slot));
   const notices = locations
     .filter(({ evidence }) => evidence !== "bound" && evidence !== "shared")
@@ -125,7 +125,7 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
   return [...new Set(notices)];
 }
 
-/** Whether constraints keep a service apart from another user of one of its volumes. */
+/** Whether constraints force a service onto different nodes than another user of the volume. */
 function isUsedElsewhere(reader: StoreReader, { spec }: ServiceRecord, volume: string): boolean {
   const nodes = nodeTable.list(reader).filter((node) => matches(node, spec.Constraints));
   const sharers = serviceTable

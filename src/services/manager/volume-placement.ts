@@ -1,4 +1,4 @@
-// Which nodes a slot's volumes allow. ../storage.ts explains bindings and claims.
+// Volume-aware scheduling. See ../storage.ts for bindings and claims.
 
 import { nodeTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
@@ -20,13 +20,13 @@ import type { TaskBoard } from "./task-board.ts";
 
 /** The nodes that have one of a slot's volumes. */
 export interface VolumeLocation extends LocalVolume {
-  /** The slot's own binding, the bindings of other slots, or claims with this content. */
+  /** How the location is known: this slot's binding, another slot's binding, or a claim. */
   readonly evidence: "bound" | "shared" | Claim["content"];
   /** Never empty. */
   readonly nodes: readonly Binding["node"][];
 }
 
-/** Returns where a slot's volumes are. Volumes that no eligible node is known to have are left out. */
+/** Locates a slot's volumes, omitting those not known to exist on any eligible node. */
 export function locateVolumes(
   reader: StoreReader,
   service: Pick<ServiceRecord, "id" | "spec">,
@@ -50,7 +50,7 @@ export function locateVolumes(
       volume.isPerNode && bindings.some((binding) => binding.service === Name && binding.node.id === id);
     const strongestFirst = [
       ["shared", [...new Map(bindings.map(({ node }) => [node.id, node])).values()]],
-      // Beside local data, a network volume of the same name is just another copy.
+      // If local data exists, a network volume with the same name is just another copy.
       ["data", claimed("data").some(isEligible) ? claimed("data", "network") : []],
       ["network", claimed("network")],
       ["empty", volume.isWritable ? claimed("empty") : []],
@@ -63,17 +63,17 @@ export function locateVolumes(
   });
 }
 
-/** Whether a task on any other node would lack its data. Otherwise the location is only a preference. */
+/** Whether the task must run at this location to reach its data, rather than just preferring it. */
 export function isRequired({ evidence, isPerNode }: VolumeLocation): boolean {
   return evidence === "bound" || evidence === "network" || (evidence !== "empty" && !isPerNode);
 }
 
-/** Whether a node has a volume. */
+/** Whether the volume is present on `node`. */
 export function isOn({ nodes }: VolumeLocation, node: Id): boolean {
   return nodes.some(({ id }) => id === node);
 }
 
-/** Returns `node1, node2` for the nodes of a location. */
+/** Formats a location's hostnames, such as `node1, node2`. */
 export function nodeNames(reader: StoreReader, { nodes }: VolumeLocation): string {
   return nodes
     .map((node) => (nodeTable.get(reader, node.id) ?? node).hostname)
@@ -81,7 +81,7 @@ export function nodeNames(reader: StoreReader, { nodes }: VolumeLocation): strin
     .join(", ");
 }
 
-/** Returns the volumes that leave a service's tasks no other node, by node ID. */
+/** Returns the volumes that pin a service's tasks to a single node, by node ID. */
 export function boundNodes(reader: StoreReader, service: ServiceRecord): Record<string, string[]> {
   const bound: Record<string, string[]> = {};
   for (const { name, nodes } of statefulSlots(service)
@@ -91,7 +91,7 @@ export function boundNodes(reader: StoreReader, service: ServiceRecord): Record<
   return bound;
 }
 
-/** Returns the nodes that a task's volumes allow, whether or not they are available. Undefined if it has no local volume. */
+/** Returns the nodes a task's volumes allow, even unavailable ones. Undefined if it has no local volumes. */
 export function nodesForVolumes(
   board: TaskBoard,
   slot: ServiceSlot,
@@ -115,7 +115,8 @@ export function nodesForVolumes(
       .flat();
     return new Set(others.filter((other) => isWanted(other) && !hasEnded(other)).map(({ node }) => node));
   };
-  // Services that share volumes go where any of them has data or a task, or else where all of them may run.
+  // Colocate services that share volumes: prefer nodes where any has data or a task, then nodes that satisfy
+  // all their constraints.
   const group = sharingGroup(board.reader, service);
   for (const location of group.flatMap((member) => locateVolumes(board.reader, member, 1)).filter(isRequired))
     prefer(({ id }) => isOn(location, id));
@@ -132,8 +133,8 @@ export function nodesForVolumes(
 }
 
 /**
- * Returns the services that belong on one node with `service`, including itself: single-replica writers and their readers, linked
- * directly or indirectly by local volumes.
+ * Returns the services to colocate with `service`, including itself: single-replica writers and their
+ * readers, linked directly or indirectly by local volumes.
  */
 function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly ServiceRecord[] {
   const volumesOf = (member: ServiceRecord) =>
@@ -152,7 +153,7 @@ function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly Ser
   return group.size > 1 ? [...group] : [];
 }
 
-/** Explains that a task is waiting for the node with its data. Undefined if it is waiting for something else. */
+/** Returns a status message if the task is blocked on the node that has its data. */
 export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undefined {
   const { cluster, service } = slot;
   const obstacleOf = ({ id }: Binding["node"]) => {
@@ -174,7 +175,7 @@ export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undef
   return undefined;
 }
 
-/** Returns those of a task's volumes that `node` is known to have, and so must not create. */
+/** Returns the task's volumes that are bound to `node` and so must already exist there. */
 export function requiredVolumes(
   slot: ServiceSlot,
   task: TaskRecord,
@@ -190,7 +191,7 @@ export function requiredVolumes(
     .filter(isBoundHere);
 }
 
-/** Returns the bindings that a prepared task creates by starting. They are recorded first, because its next report may never arrive. */
+/** Returns the bindings to record before a task starts, as its next report may never arrive. */
 export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Binding[] {
   const { cluster } = slot;
   const [node, service] = [cluster.node(task.node), slot.service.spec.Name];
@@ -206,7 +207,7 @@ export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Bindi
     .map(({ name }) => ({ volume: name, service, slot: task.slot, node: { id, hostname }, task: task.id }));
 }
 
-/** Returns a service with the mounts of one of its tasks, which may be from an earlier version. */
+/** Returns the service with the task's own container spec, which may be an earlier version. */
 function serviceAsOf({ cluster, service }: ServiceSlot, task: TaskRecord): ServiceRecord {
   return { ...service, spec: { ...service.spec, Container: cluster.templateOf(task).container } };
 }

@@ -17,8 +17,8 @@ import type { TaskBoard } from "./task-board.ts";
 import { leaveUnusedNetworks } from "./used-networks.ts";
 
 /**
- * Writes what a decision has changed. It also removes what only the tasks of earlier decisions have needed. Each change of a task leads
- * to another decision, so nothing is left for long.
+ * Commits an orchestration pass and cleans up templates and networks that earlier passes left unused. Every
+ * task change triggers another pass, so nothing lingers.
  */
 export function writeBoard(transaction: Transaction, board: TaskBoard, parts: ServiceParts): void {
   for (const service of board.services) {
@@ -43,7 +43,7 @@ function forgetUnusedTemplates(transaction: Transaction, { index }: TaskBoard, s
 function writeUpdate(transaction: Transaction, parts: ServiceParts, id: Id, update: UpdateProgress): void {
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;
-  // The same decision may have restarted the failed task, so its networks must survive a rollback until the next decision.
+  // This pass may have restarted the failed task, so keep its networks until the next pass.
   const rollbackParts = { ...parts, unindexedContainers: [service.spec.Container] };
   try {
     if (update.state === "rolling-back") rollbackService(transaction, rollbackParts, service, update);
@@ -66,7 +66,7 @@ function writeTasks(transaction: Transaction, { cluster, stored, tasks }: Slot):
   }
 }
 
-/** A node's report changes the counts too, so it looks at the slots that the decision has left as they are. */
+/** Updates backend counts. Runs for unchanged slots too, since node reports also affect them. */
 function writeBackends(transaction: Transaction, { cluster, stored, tasks }: Slot): void {
   for (const task of new Set([...stored, ...tasks])) {
     const { service, node } = task;

@@ -1,14 +1,14 @@
 import { type Fabric, type Item, itemId } from "../fabric.ts";
 
-/** What the user looks for. */
+/** The user's search and scope filter. */
 export interface Filter {
-  /** Words that an item has to have in its name, its addresses or its details. */
+  /** Search terms, all of which must appear in an item's name, addresses or details. */
   readonly search: string;
-  /** Empty, `problems`, `denied`, `engine:NAME`, or the id of a network or a node. */
+  /** Empty, `problems`, `denied`, `engine:NAME`, or a network or node ID. */
   readonly scope: string;
 }
 
-/** Returns the ids of the items that pass, with the tasks of a service that passes. Undefined if the filter is empty. */
+/** Returns the IDs of matching items and of their tasks, or undefined if the filter is empty. */
 export function matchesOf(
   { items, problems, traffic }: Fabric,
   { search, scope }: Filter,
@@ -43,7 +43,7 @@ export function matchesOf(
   return new Set([...found, ...items.filter(({ service = "" }) => found.has(service)).map(({ id }) => id)]);
 }
 
-/** Returns `ids` together with the ids of their clients and servers. */
+/** Expands `ids` to include every item that they exchange traffic with. */
 export function withPeers({ traffic }: Fabric, ids: ReadonlySet<string>): ReadonlySet<string> {
   return new Set([
     ...ids,

@@ -4,14 +4,14 @@ import { mainLines } from "./fold.ts";
 import type { Card, Graph } from "./graph.ts";
 import type { Group } from "./groups.ts";
 
-/** The order in which things get their places. */
+/** The order in which groups and cards are laid out. */
 export interface FlowOrder {
-  /** The groups of one chain belong side by side, such as the networks of a stack. */
+  /** Runs of groups that should be placed side by side, such as a stack's networks. */
   readonly chains: readonly (readonly Group[])[];
   readonly cards: readonly Card[];
 }
 
-/** Where dagre has put a card. Cards without a way between them are in different components. */
+/** A card's position in the dagre layout, and the connected component it belongs to. */
 interface Position {
   readonly component: number;
   readonly x: number;
@@ -22,8 +22,9 @@ const kinds: readonly Group["kind"][] = ["nodes", "clients", "network", "node", 
 const last = Number.MAX_SAFE_INTEGER;
 
 /**
- * Sorts networks and cards as dagre lays them out: clients before their servers, and with few crossings. What has no flows comes last.
- * The map does not take dagre's coordinates, because one new card would move the others.
+ * Orders networks and cards using dagre, which puts clients before servers and minimizes edge crossings.
+ * Items without traffic come last. Only the order is used, because with dagre's coordinates one new card
+ * would move all the others.
  */
 export function inFlowOrder(graph: Graph): FlowOrder {
   const positions = positionsOf(graph);
@@ -49,7 +50,7 @@ export function inFlowOrder(graph: Graph): FlowOrder {
   return { cards, chains: chainsOf({ ...graph, groups }) };
 }
 
-/** dagre's time grows fast with the number of lines, so it gets only the main ones. */
+/** Lays out only the most important edges, because dagre scales poorly with the edge count. */
 function positionsOf({ lines }: Graph): ReadonlyMap<string, Position> {
   const drawing = new graphlib.Graph().setGraph({ rankdir: "LR" });
   const passing = lines.filter(({ kind }) => kind === "allowed" || kind === "audited");
@@ -64,10 +65,10 @@ function positionsOf({ lines }: Graph): ReadonlyMap<string, Position> {
   );
 }
 
-/** A network with more groups, such as that of a proxy for all stacks, does not say which of them belong together. */
+/** Networks shared by more groups than this, like a common proxy network, do not make groups related. */
 const mostGroupsOfNetwork = 3;
 
-/** A chain goes on with a group that its last one talks to, or else with one that shares a network with it. */
+/** Chains each group to one that it sends traffic to or, failing that, shares a network with. */
 function chainsOf({ groups, cards, lines }: Graph): FlowOrder["chains"] {
   const groupOf = new Map(cards.map(({ id, group }) => [id, group]));
   const talks = new Set(lines.map(({ from, to }) => `${groupOf.get(from)} ${groupOf.get(to)}`));

@@ -1,18 +1,19 @@
-// Keeps the map of a large cluster readable.
+// Collapses cards and hides minor lines to keep the map of a large cluster readable.
 
 import { groupBy } from "../../core/index.ts";
 import { type Card, isFailing, itemsOn, type Line } from "./graph.ts";
 
-/** The map has about so many cards and lines. A group keeps some cards, however many groups there are. */
+/** Approximate display limits. Each group keeps a few cards, no matter how many groups there are. */
 const most = { cards: 120, cardsAside: 8, lines: 60 } as const;
 const leastCardsOfGroup = 3;
 
-/** Folds the rest of each large group into one card. Cards that `mustStay` do stay, and those with problems are the next to stay. */
+/** Collapses each large group's overflow into one card. Keeps `mustStay` cards, then failing ones. */
 export function foldCards(cards: readonly Card[], mustStay: (card: Card) => boolean): readonly Card[] {
   const groups = groupBy(cards, ({ group }) => group);
   const share = shareOf(Array.from(groups.values(), ({ length }) => length));
   return [...groups].flatMap(([group, all]) => {
-    // Many nodes would fill the first screen, and a crawler talks to any number of servers.
+    // Collapse these groups early: many nodes would fill the first screen, and a crawler can contact any
+    // number of servers.
     const isCrowd = (group === "nodes" || group === "servers") && all.length > most.cardsAside;
     const room = isCrowd ? leastCardsOfGroup : share;
     const failing = all.filter(isFailing);
@@ -35,7 +36,7 @@ export function foldCards(cards: readonly Card[], mustStay: (card: Card) => bool
   });
 }
 
-/** Returns how many cards a group may have. What small groups do not need goes to the large ones. */
+/** Returns the per-group card limit, redistributing small groups' unused share to larger ones. */
 function shareOf(sizes: readonly number[]): number {
   const total = (share: number) => sizes.reduce((sum, size) => sum + Math.min(size, share), 0);
   let share: number = most.cards;
@@ -43,7 +44,7 @@ function shareOf(sizes: readonly number[]): number {
   return share;
 }
 
-/** Returns the lines that matter most, in their order: those of the `selected` cards, then faults, then the thickest. */
+/** Keeps the top lines in their original order, favoring `selected` cards, then failures, then volume. */
 export function mainLines(lines: readonly Line[], selected: ReadonlySet<string>): readonly Line[] {
   const rank = ({ from, to, kind }: Line) =>
     2 * Number(selected.has(from) || selected.has(to)) + Number(kind !== "allowed");
@@ -53,7 +54,7 @@ export function mainLines(lines: readonly Line[], selected: ReadonlySet<string>)
   return lines.filter((line) => main.has(line));
 }
 
-/** Returns the width of a line in px: 1.5 below 1 kB/s, and one more for each factor of ten, up to 100 MB/s. */
+/** Returns a line's width in pixels: 1.5 below 1 kB/s, plus 1 per order of magnitude up to 100 MB/s. */
 export function widthOf({ bytesPerSecond }: Pick<Line, "bytesPerSecond">): number {
   return 1.5 + Math.min(6, Math.max(0, Math.floor(Math.log10(bytesPerSecond)) - 2));
 }

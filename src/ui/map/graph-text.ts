@@ -1,5 +1,5 @@
-// `weft graph`: the map in Graphviz's language (https://graphviz.org/doc/info/lang.html) or in Mermaid's
-// (https://mermaid.js.org/syntax/flowchart.html). Names are hostile text, so they appear only in escaped labels.
+// `weft graph`: renders the map as Graphviz DOT (https://graphviz.org/doc/info/lang.html) or Mermaid
+// (https://mermaid.js.org/syntax/flowchart.html). Names are untrusted, so they appear only in escaped labels.
 
 import type { Fabric } from "../fabric.ts";
 import { harmless } from "../hostile-text.ts";
@@ -8,7 +8,7 @@ import { type Card, type Graph, graphOf, isFailing, type Line, type View } from 
 
 const red = "#c62828";
 
-/** Returns the map as text. A service stands for its tasks. */
+/** Renders the map as DOT or Mermaid, with tasks collapsed into their service. */
 export function graphText(fabric: Fabric, format: "dot" | "mermaid", groupBy: View["groupBy"]): string {
   const graph = graphOf(fabric, { groupBy, unfolded: new Set() });
   const numbers = new Map(graph.cards.map(({ id }, at) => [id, at]));
@@ -17,7 +17,7 @@ export function graphText(fabric: Fabric, format: "dot" | "mermaid", groupBy: Vi
 }
 
 function dotLines({ groups, cards, lines }: Graph, nameOf: (card: string) => string): readonly string[] {
-  // Graphviz reads HTML's entities in every label.
+  // Graphviz interprets HTML entities in all labels.
   const quoted = (...texts: readonly string[]) =>
     `"${texts.map((text) => plain(text).replace(/["\\]/g, "\\$&").replaceAll("&", "&amp;")).join("\\n")}"`;
   const cardLine = (card: Card) =>
@@ -34,7 +34,7 @@ function dotLines({ groups, cards, lines }: Graph, nameOf: (card: string) => str
     "  node [shape=box, style=rounded];",
     ...groups.flatMap(({ id, title }, at) => {
       const own = cards.filter(({ group }) => group === id).map(cardLine);
-      // Graphviz leaves an empty group out.
+      // Add a placeholder, because Graphviz omits empty clusters.
       return [
         `  subgraph cluster_${at} {`,
         `    label=${quoted(title)};`,
@@ -87,5 +87,5 @@ function labelOf({ kind, label }: Line): string {
 }
 
 function plain(text: string): string {
-  return harmless(text, 300).replaceAll("\n", " "); // Graphviz refuses very long labels
+  return harmless(text, 300).replaceAll("\n", " "); // Graphviz rejects very long labels
 }

@@ -1,25 +1,25 @@
-// What the map draws: cards in groups, and lines between the cards.
+// The map's view model: groups of cards, and the lines that connect the cards.
 
 import { groupBy } from "../../core/index.ts";
 import type { Fabric, Item, Problem, Traffic } from "../fabric.ts";
 import { type Group, grouping } from "./groups.ts";
 
-/** One box of the map. */
+/** A box on the map. */
 export interface Card {
   readonly id: string;
   readonly group: string;
-  /** Absent on the card that stands for the rest of a large group. */
+  /** Unset on the overflow card of a collapsed group. */
   readonly item?: Item;
   readonly title: string;
   readonly subtitle: string;
-  /** Those of its containers, such as `docker, weft`. */
+  /** The engines running the card's containers, such as `docker, weft`. */
   readonly engines: string;
-  /** The items folded into the card, such as a service's tasks. */
+  /** The items collapsed into the card, such as a service's tasks. */
   readonly members: readonly Item[];
   readonly problems: readonly Problem[];
 }
 
-/** All traffic with one verdict from one card to another, a loss between two nodes, or a step of a trace. */
+/** An edge between two cards: aggregated traffic with one verdict, packet loss, or a trace hop. */
 export interface Line {
   readonly from: string;
   readonly to: string;
@@ -28,43 +28,43 @@ export interface Line {
   readonly bytesPerSecond: number;
 }
 
-/** The groups and the cards are in the order of their names. */
+/** Groups and cards are sorted by name. */
 export interface Graph {
   readonly groups: readonly Group[];
   readonly cards: readonly Card[];
   readonly lines: readonly Line[];
-  /** The id of the card that shows an item, by the item's id. */
+  /** Maps each item ID to the ID of the card that shows it. */
   readonly cardOf: ReadonlyMap<string, string>;
 }
 
-/** How to draw a fabric. */
+/** Display options for the map. */
 export interface View {
   readonly groupBy: "network" | "node";
-  /** The ids of the services whose tasks get their own cards. */
+  /** IDs of expanded services, whose tasks get their own cards. */
   readonly unfolded: ReadonlySet<string>;
-  /** The ids of the items to draw. Default: all. */
+  /** IDs of the items to draw. Default: all. */
   readonly only?: ReadonlySet<string> | undefined;
-  /** Replaces the cards of a large map by fewer. */
+  /** Collapses cards to reduce the size of a large map. */
   readonly fold?: (cards: readonly Card[]) => readonly Card[];
 }
 
-/** Compares names as people do: `web.2` comes before `web.10`. */
+/** Compares names in natural order, so `web.2` comes before `web.10`. */
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
 
-/** A map that folds has so many groups of networks. */
+/** Maximum number of network groups when collapsing is enabled. */
 const mostNetworkGroups = 100;
 
 /** Every host has these networks. They are drawn only when they are in use. */
 const predefined = ["bridge", "host", "none", "ingress"];
 
-/** An item with the group in which it is drawn, and with the item on whose card. */
+/** An item, the group it is drawn in, and the item whose card it appears on. */
 interface Place {
   readonly item: Item;
   readonly owner: Item;
   readonly group: Group;
 }
 
-/** Returns what to draw. */
+/** Builds the groups, cards and lines to draw for a snapshot. */
 export function graphOf(fabric: Fabric, view: View): Graph {
   const items = new Map(fabric.items.map((item) => [item.id, item]));
   const drawn = fabric.items
@@ -74,7 +74,7 @@ export function graphOf(fabric: Fabric, view: View): Graph {
   const mostGroups = view.fold === undefined ? Number.POSITIVE_INFINITY : mostNetworkGroups;
   const groupOf = grouping(items, view.groupBy, mostGroups);
 
-  // By node, a service has a card on each node that has a task of it, and so no place of its own.
+  // When grouping by node, a service gets a card on each node that runs its tasks instead of a single card.
   const withTasks = new Set(drawn.map(({ service }) => service));
   const hasPlace = ({ kind, id }: Item) => kind !== "network" && (isByNetwork || !withTasks.has(id));
   const places = drawn.filter(hasPlace).map((item): Place => {
@@ -110,29 +110,29 @@ function cardsOf(places: readonly Place[], fabric: Fabric, view: View): readonly
   return Array.from(byCard, ([id, same]): Card => {
     const [{ owner, group }] = same;
     const own = same.map(({ item }) => item);
-    // A service that lacks tasks stands out only where they are.
+    // If a service has waiting tasks, show its problems only on the cards that contain them.
     const problems = problemsAbout(fabric, withWaitingTasks.has(owner.id) ? own : [owner, ...own]);
     return { id, group: group.id, problems, ...contentOf(owner, own, view) };
   });
 }
 
-/** Returns a card's own item, and those that are folded into it. */
+/** Returns a card's own item and the items collapsed into it. */
 export function itemsOn({ item, members }: Card): readonly Item[] {
   return item === undefined ? members : [item, ...members];
 }
 
-/** Whether a card has a problem, and not only warnings. */
+/** Whether a card has a finding more severe than a warning. */
 export function isFailing({ problems: [worst] }: Card): boolean {
   return worst?.Level === "problem";
 }
 
-/** Returns the problems of some items. A task that does not run shares those of its service. */
+/** Returns the problems affecting the given items. A waiting task inherits its service's problems. */
 export function problemsAbout({ problems }: Fabric, items: readonly Item[]): readonly Problem[] {
   const ids = new Set(items.flatMap(({ id, service, isWaiting }) => (isWaiting ? [id, service] : id)));
   return problems.filter(({ about }) => about.some((id) => ids.has(id)));
 }
 
-/** Returns what the card of `item` says. `own` are the items that it shows. */
+/** Builds the content of the card for `item`. `own` lists all items shown on the card. */
 function contentOf(item: Item, own: readonly Item[], view: View): Omit<Card, "id" | "group" | "problems"> {
   const members = own.filter((one) => one !== item);
   const running = members.filter(({ isWaiting }) => !isWaiting);
@@ -172,7 +172,7 @@ function linesOf({ traffic, problems }: Fabric, cardOf: Graph["cardOf"]): readon
   }).sort((a, b) => byName(lineId(a), lineId(b)));
 }
 
-/** Returns a text that no other line of a graph has. */
+/** Returns an ID for a line that is unique within the graph. */
 export function lineId({ from, to, kind }: Line): string {
   return `${from} ${to} ${kind}`;
 }

@@ -1,6 +1,6 @@
 import type { Cell, Frame, Layout } from "./layout.ts";
 
-/** A rectangle of the map, in px. */
+/** A rectangle on the map, in pixels. */
 export interface Box {
   readonly left: number;
   readonly top: number;
@@ -8,7 +8,7 @@ export interface Box {
   readonly height: number;
 }
 
-/** All in px. A gutter lies between two columns of cards, and above each row. The lines run there. */
+/** Sizes in pixels. Lines are routed through the gutters between columns and above each row. */
 const sizes = {
   leastColumn: 250,
   largestColumn: 340,
@@ -20,12 +20,12 @@ const sizes = {
   margin: 20,
 } as const;
 
-/** Returns how many columns fit into so many px. */
+/** Returns the number of columns that fit in `width` pixels. */
 export function columnsIn(width: number): number {
   return Math.max(1, Math.floor((width - 2 * sizes.margin) / sizes.leastColumn));
 }
 
-/** Turns the cells of a layout into px. The map is as wide as its window, and grows downwards. */
+/** Converts layout cells to pixels. The map fills the window's width and grows downward. */
 export class Grid {
   readonly #columnWidth: number;
 
@@ -36,12 +36,12 @@ export class Grid {
     );
   }
 
-  /** Returns the middle of the gutter on the left of a column. */
+  /** Returns the center of the gutter to the left of a column. */
   x(column: number): number {
     return sizes.margin + column * this.#columnWidth;
   }
 
-  /** Returns the middle of the gutter above a row. */
+  /** Returns the center of the gutter above a row. */
   y(row: number): number {
     return sizes.rowGutter / 2 + row * (sizes.rowGutter + sizes.title + sizes.card + sizes.padding);
   }

@@ -1,15 +1,15 @@
 import { type Item, itemId, outsideClients } from "../fabric.ts";
 
-/** A network, a set of networks, or a node. Nodes and outsiders have groups of their own. */
+/** The cards for a network, set of networks or node. Nodes and external hosts get special groups. */
 export interface Group {
   readonly id: string;
   readonly kind: "nodes" | "clients" | "network" | "node" | "servers";
   readonly title: string;
-  /** The ids of the networks or of the node. */
+  /** IDs of the networks or node that the group represents. */
   readonly items: readonly string[];
 }
 
-/** Returns the function that tells an item's group. After `most` groups of networks, the remaining networks share a group. */
+/** Returns a function that maps items to groups. Network groups beyond `most` are merged into one. */
 export function grouping(
   items: ReadonlyMap<string, Item>,
   by: "network" | "node",
@@ -27,7 +27,7 @@ export function grouping(
   };
 }
 
-/** By network, the members of several networks form a group of their own. So each has one card. */
+/** When grouping by network, each combination of networks is a group, so every item has one card. */
 function groupFor(
   item: Item,
   by: "network" | "node",

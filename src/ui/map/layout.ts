@@ -1,33 +1,33 @@
-// Gives each card a cell of a grid. A card keeps its cell for as long as it exists, and no two share one.
+// Assigns each card its own grid cell. The layout is stable: a card keeps its cell for as long as it exists.
 
 import { groupBy } from "../../core/index.ts";
 import { inFlowOrder } from "./flow-order.ts";
 import type { Graph } from "./graph.ts";
 import type { Group } from "./groups.ts";
 
-/** Both count from 0. */
+/** A zero-based grid position. */
 export interface Cell {
   readonly column: number;
   readonly row: number;
 }
 
-/** A rectangle of cells that belongs to one group. A group that cannot grow gets a further frame. */
+/** A rectangle of cells owned by one group. A group gets another frame when it has no space to grow. */
 export interface Frame extends Cell {
   readonly group: string;
   readonly columns: number;
   readonly rows: number;
 }
 
-/** The places of a graph's groups, and of its cards by their ids. */
+/** The positions of a graph's group frames and cards. `cells` is keyed by card ID. */
 export interface Layout {
   readonly frames: readonly Frame[];
   readonly cells: ReadonlyMap<string, Cell>;
 }
 
-/** A new frame gets a further column for so many cards. */
+/** Target number of cards per column when sizing a new frame. */
 const cardsPerColumn = 4;
 
-/** Places a graph on a grid with so many columns. `before` is the last layout on the same grid. */
+/** Lays out a graph on a grid, preserving positions from `before`, the previous layout on that grid. */
 export function layoutOf(graph: Graph, columns: number, before?: Layout): Layout {
   const cells = new Map<string, Cell>();
   for (const { id } of graph.cards) {
@@ -63,7 +63,7 @@ export function layoutOf(graph: Graph, columns: number, before?: Layout): Layout
   return { frames, cells };
 }
 
-/** A frame gives up its empty last rows. An empty frame goes, unless its group would have no other. */
+/** Trims empty trailing rows and drops empty frames, keeping at least one frame per group. */
 function keptFrames(frames: readonly Frame[], { groups }: Graph, cells: readonly Cell[]): Frame[] {
   return groups.flatMap(({ id }) => {
     const own = frames.filter(({ group }) => group === id);
@@ -75,7 +75,7 @@ function keptFrames(frames: readonly Frame[], { groups }: Graph, cells: readonly
   });
 }
 
-/** Lets a frame of the group grow downwards by `count` cells. Returns false if none can. */
+/** Extends one of the group's frames downward by `count` cells. Returns false if none can grow. */
 function growFrame(frames: Frame[], group: string, count: number): boolean {
   for (const [at, frame] of frames.entries()) {
     const moreRows = Math.ceil(count / frame.columns);
@@ -92,7 +92,7 @@ function growFrame(frames: Frame[], group: string, count: number): boolean {
   return false;
 }
 
-/** Returns a frame for `count` cards that has no place yet. The frames of nodes share the width, so that users can compare them. */
+/** Sizes a frame for `count` cards. Node frames split the width, so they can be compared side by side. */
 function newFrame({ id, kind }: Group, count: number, gridColumns: number, groupCount: number): Frame {
   const widest =
     kind === "node" && count <= 4 * cardsPerColumn
@@ -102,7 +102,7 @@ function newFrame({ id, kind }: Group, count: number, gridColumns: number, group
   return { group: id, column: 0, row: 0, columns, rows: Math.ceil(count / columns) };
 }
 
-/** Adds frames in a row at the first place that is free. Those for which the grid is too narrow follow further down. */
+/** Places frames side by side in the first free spot, wrapping those that don't fit the grid width. */
 function addSideBySide(frames: Frame[], wanted: readonly Frame[], gridColumns: number, firstRow = 0): void {
   const widthOf = (count: number) => wanted.slice(0, count).reduce((sum, { columns }) => sum + columns, 0);
   const fitting = wanted.filter((_, at) => widthOf(at + 1) <= gridColumns);

@@ -1,45 +1,45 @@
-// Leads the lines through the gutters of the grid, so that none crosses a card.
+// Routes map lines through the grid's gutters, so that they never cross a card.
 
 import { groupBy } from "../../core/index.ts";
 import type { Line } from "./graph.ts";
 import type { Grid } from "./grid.ts";
 import { type Cell, hasCell, type Layout } from "./layout.ts";
 
-/** In px. */
+/** Coordinates in pixels. */
 export type Point = readonly [x: number, y: number];
 
-/** A line with its corners. It begins and ends at the edge of a card. */
+/** A line's path as a polyline from the edge of one card to the edge of another. */
 export interface Route {
   readonly line: Line;
   readonly points: readonly Point[];
 }
 
-/** Where a line leaves a gutter for a card. */
+/** The point where a line attaches to a card. */
 interface End {
   readonly cell: Cell;
-  /** The column on whose left the gutter is. */
+  /** Gutter index. Gutter N is to the left of column N. */
   readonly gutter: number;
   /** The row of the line's other end. */
   readonly otherRow: number;
 }
 
-/** A line with the cells of its cards. */
+/** A line and the cells of the two cards that it connects. */
 interface Span {
   readonly line: Line;
   readonly from: Cell;
   readonly to: Cell;
 }
 
-/** The distances of a gutter's tracks from its middle, in px. */
+/** Offsets of the parallel tracks from a gutter's center, in pixels. */
 const tracks = { column: [0, -8, 8, -16, 16], row: [0, -7, 7] } as const;
 
-/** Returns the way of each line whose cards have cells. */
+/** Routes each line, skipping those whose cards aren't in the layout. */
 export function routesOf(lines: readonly Line[], { cells, frames }: Layout, grid: Grid): readonly Route[] {
   const spans = lines.flatMap((line) => {
     const [from, to] = [cells.get(line.from), cells.get(line.to)];
     return from === undefined || to === undefined ? [] : { line, from, to };
   });
-  // Between two frames, a title would be in the way.
+  // Only connect vertically within a frame. Between frames, the line would cross a title.
   const isStacked = ({ from, to }: Span) =>
     from.column === to.column &&
     Math.abs(from.row - to.row) === 1 &&
@@ -53,7 +53,7 @@ export function routesOf(lines: readonly Line[], { cells, frames }: Layout, grid
   ];
 }
 
-/** Connects cards of which one lies directly below the other. */
+/** Connects vertically adjacent cards with straight lines. */
 function uprightRoutes(spans: readonly Span[], grid: Grid): readonly Route[] {
   const pairs = groupBy(spans, ({ from, to }) => `${from.column} ${Math.min(from.row, to.row)}`);
   return [...pairs.values()].flatMap((pair) =>
@@ -107,13 +107,13 @@ function gutterRoutes(spans: readonly Span[], grid: Grid): readonly Route[] {
   });
 }
 
-/** Two cards face each other. Within a column both use their right side, but the first column has a free gutter on its left. */
+/** Picks the side facing the other card. Within a column, uses the right side (left in column 0). */
 function endAt(cell: Cell, other: Cell): End {
   const usesRight = cell.column === other.column ? cell.column > 0 : cell.column < other.column;
   return { cell, gutter: cell.column + Number(usesRight), otherRow: other.row };
 }
 
-/** Gives each end in a gutter its own height. Otherwise the lines of two neighbours would look like one line between them. */
+/** Staggers line ends vertically, so that lines from adjacent cards don't appear to join. */
 function spreadEnds(ends: readonly End[], grid: Grid): (end: End) => number {
   const placeOf = ({ cell, gutter }: End) => `${gutter} ${cell.row}`;
   const places = groupBy(
@@ -127,7 +127,7 @@ function spreadEnds(ends: readonly End[], grid: Grid): (end: End) => number {
   };
 }
 
-/** Returns a function that gives a stretch of a gutter the track on which the fewest earlier stretches lie beside it. */
+/** Returns a function that assigns each segment to the gutter track with the fewest overlaps. */
 function trackChooser(): (kind: keyof typeof tracks, gutter: number, from: number, to: number) => number {
   const stretches: {
     readonly gutter: string;
@@ -149,7 +149,7 @@ function trackChooser(): (kind: keyof typeof tracks, gutter: number, from: numbe
 
 const cornerRadius = 10;
 
-/** Returns a route as the data of an SVG path, with round corners. */
+/** Converts a polyline to SVG path data with rounded corners. */
 export function pathOf(points: readonly Point[]): string {
   const towards = ([x, y]: Point, [otherX, otherY]: Point) => {
     const step = (distance: number) => Math.sign(distance) * Math.min(cornerRadius, Math.abs(distance) / 2);

@@ -1,7 +1,7 @@
 import type { TraceRequest } from "../../api/index.ts";
 import { type Fabric, type Item, itemId } from "../fabric.ts";
 
-/** A trace as the user writes it. */
+/** Raw input from the trace form. */
 export interface TraceForm {
   readonly from: string;
   readonly to: string;
@@ -9,7 +9,7 @@ export interface TraceForm {
   readonly port: string;
 }
 
-/** Returns the request for a form, or a text that says what is wrong with the form. */
+/** Converts the form to a trace request, or returns a validation message. */
 export function traceRequestOf({
   from,
   to,
@@ -25,7 +25,7 @@ export function traceRequestOf({
   return { From, To, Port, Protocol: protocol === "udp" ? "udp" : "tcp" };
 }
 
-/** Returns the name or the address by which a probe from `client` reaches just this `server`, or why there is none. */
+/** Picks a name or IP that unambiguously reaches `server` from `client`, or explains why none does. */
 export function targetOf(
   { items }: Fabric,
   client: Item | undefined,
@@ -33,7 +33,7 @@ export function targetOf(
 ): { readonly to: string } | { readonly reason: string } {
   const target = (to: string | undefined) =>
     to ? { to } : { reason: `The map knows no fitting address of ${server.name}. Type one as the target.` };
-  // Without a cluster, the map knows a host's address only as the gateway of a local network.
+  // A standalone host has no node address, so fall back to the gateway of a local network.
   const addressOf = (node = "") =>
     items.find(({ id }) => id === itemId("node", node))?.traceTo ??
     items.find((item) => item.node === node && client?.networks.includes(item.id))?.traceTo;
@@ -48,7 +48,7 @@ export function targetOf(
   if (isOnHost(end))
     return target(isOnHost(start) && start.node === end.node ? "127.0.0.1" : addressOf(end.node));
 
-  // A name tests the lookup too. But hosts know no names, and another container may have this one.
+  // Prefer the name, which also tests DNS, unless the client is on the host network or the name is ambiguous.
   const isShared = (network: string) => start.networks.includes(network);
   const hasNamesake = items.some(
     (other) => other !== server && other.traceTo === server.traceTo && other.networks.some(isShared),
@@ -59,11 +59,11 @@ export function targetOf(
     return {
       reason: `${server.name} is only on local networks of ${end.node}. From other nodes, trace to a published port of ${end.node}.`,
     };
-  const [first = ""] = end.networks; // the first address belongs to it
+  const [first = ""] = end.networks; // the network of addresses[0]
   return target(!isForeign(first) && (isOnHost(start) || isShared(first)) ? end.addresses[0] : undefined);
 }
 
-/** Returns a port that `client` has used at `server`, or else one that others use there. Empty if no flow tells of one. */
+/** Guesses a port on `server` from observed flows, preferring those from `client`. Empty if none. */
 export function likelyPort({ items, traffic }: Fabric, client: Item | undefined, server: Item): string {
   const services = new Map(items.map(({ id, service }) => [id, service]));
   const isLike = (id: string, item: Item | undefined) =>

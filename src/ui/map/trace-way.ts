@@ -2,22 +2,22 @@ import type { TraceHop } from "../../api/index.ts";
 import { itemId } from "../fabric.ts";
 import { type Graph, type Line, lineId } from "./graph.ts";
 
-/** Returns the ids of the items at which a hop may be, the most exact first. */
+/** Returns the IDs of the map items that could represent a hop, most specific first. */
 export function itemsAt({ Node, Namespace }: TraceHop): readonly string[] {
   const node = itemId("node", Node);
   return Namespace === Node ? [node] : [itemId("container", Namespace, Node), node];
 }
 
-/** The hops of a trace on the map. */
+/** A trace's path as drawn on the map. */
 export interface TraceWay {
-  /** The ids of the cards that the probe has passed, in the order of its first visits. */
+  /** IDs of the cards that the probe passed through, in order of first visit. */
   readonly cards: readonly string[];
   readonly lines: readonly Line[];
   /** The card of the last hop. */
   readonly last: string | undefined;
 }
 
-/** Returns the way of some hops. Where an answer takes the probe's way back, it gets no second line. */
+/** Maps hops onto cards and lines. Return hops that retrace the forward path add no extra line. */
 export function wayOf(hops: readonly TraceHop[], { cardOf }: Pick<Graph, "cardOf">): TraceWay {
   const visits = hops.flatMap((hop) =>
     itemsAt(hop)

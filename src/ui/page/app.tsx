@@ -12,7 +12,7 @@ import { Toolbar } from "./toolbar.tsx";
 import { TracePanel } from "./trace-panel.tsx";
 import { useTracer } from "./tracer.ts";
 
-/** The whole page: a toolbar, the map with a panel beside it, and the tables. */
+/** Root component: toolbar, map, side panel and tables. */
 export function App() {
   const fabric = useFabric();
   const tracer = useTracer(fabric);
@@ -35,7 +35,7 @@ export function App() {
     "/": () => document.getElementById("search")?.focus(),
     t: startTrace,
     Escape: () => {
-      if (document.activeElement?.closest("aside")) focusMap(); // the panel's fields are about to go
+      if (document.activeElement?.closest("aside")) focusMap(); // the panel is about to unmount
       if (tracer.isOpen) tracer.close();
       else change({ selected: [] });
     },

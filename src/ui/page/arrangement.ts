@@ -6,17 +6,17 @@ import { type Card, type Graph, graphOf, itemsOn } from "../map/graph.ts";
 import { type Layout, layoutOf } from "../map/layout.ts";
 import type { Settings } from "./settings.ts";
 
-/** What decides about the cards and their places. */
+/** The inputs that determine which cards are shown and where. */
 interface Wanted {
   readonly fabric: Fabric;
   readonly settings: Settings;
   readonly matches: ReadonlySet<string> | undefined;
-  /** The ids of items that neither a filter nor a fold may hide. */
+  /** IDs of items that stay visible regardless of filtering or collapsing. */
   readonly pinned: readonly string[];
   readonly columns: number;
 }
 
-/** Returns what to draw, and where. Each view remembers its places, so they come back after a search. */
+/** Computes the graph and layout. Layouts are cached per view, so clearing a search restores them. */
 export function useArrangement({ fabric, settings, matches, pinned, columns }: Wanted): {
   readonly graph: Graph;
   readonly layout: Layout;
@@ -25,14 +25,14 @@ export function useArrangement({ fabric, settings, matches, pinned, columns }: W
   const whole = useMemo(() => new Map<string, Layout>(), [arrangement]);
   const filtered = useMemo(() => new Map<string, Layout>(), [arrangement, search, scope]);
   const layouts = matches === undefined ? whole : filtered;
-  // The rest of a group needs room where the group is, so unfolding it arranges the map anew.
+  // Expanding a group needs space next to its existing cards, so it triggers a new layout.
   const key = [groupBy, columns, ...[...unfolded].filter((id) => !id.startsWith("service:"))].join(" ");
   const before = layouts.get(key);
 
-  // A search also shows whom the matches talk to.
+  // Search results also include the peers that the matches communicate with.
   const only =
     matches && new Set([...(search.trim() === "" ? matches : withPeers(fabric, matches)), ...pinned]);
-  // By node, a chosen service would come out of the fold of every node.
+  // Don't pin a service when grouping by node, since that would reveal it in every node's collapsed group.
   const isPinned = ({ id, kind }: Item) =>
     pinned.includes(id) && (kind !== "service" || groupBy === "network");
   const mustStay = (card: Card) =>
@@ -46,7 +46,7 @@ export function useArrangement({ fabric, settings, matches, pinned, columns }: W
   return { graph, layout };
 }
 
-/** Returns the inner width of an element in px, and renders again when it changes. */
+/** Tracks an element's inner width in pixels, re-rendering when it changes. */
 export function useWidth(element: { readonly current: HTMLElement | null }): number {
   const [width, setWidth] = useState(window.innerWidth);
   useLayoutEffect(() => {

@@ -7,13 +7,13 @@ import type { TraceWay } from "../map/trace-way.ts";
 import { Icon } from "./icon.tsx";
 import type { Choose } from "./settings.ts";
 
-/** What a card says about the probe that has passed it. */
+/** The badge shown on a card that is on a traced path. */
 interface TraceMark {
   readonly text: string;
   readonly look: "passed" | "last" | "last failed";
 }
 
-/** Numbers the cards on a probe's way. With the `result`, the last one says how the probe has ended. */
+/** Numbers the cards along a traced path. Once `result` is known, the last one shows the outcome. */
 export function traceMarkOf({ id }: Card, way: TraceWay, result: Trace | undefined): TraceMark | undefined {
   const number = way.cards.indexOf(id) + 1;
   if (number === 0) return undefined;
@@ -28,7 +28,7 @@ interface CardProps {
   readonly card: Card;
   readonly box: Box;
   readonly isSelected: boolean;
-  /** True if the card does not pass the filter itself. */
+  /** True if the card is shown for context and doesn't match the filter itself. */
   readonly isPeer: boolean;
   readonly isTabStop: boolean;
   readonly traceMark: TraceMark | undefined;
@@ -36,7 +36,7 @@ interface CardProps {
   readonly onClick: () => void;
 }
 
-/** One box of the map. */
+/** A single card on the map. */
 export function CardButton({
   card,
   box,
@@ -80,15 +80,15 @@ export function CardButton({
   );
 }
 
-/** There is room for so many characters, and so many dots. A longer name gets smaller letters before it is cut. */
+/** Limits on label length and task dots. Long labels switch to a smaller font before being truncated. */
 const most = { largeName: 24, name: 58, largeTitle: 34, title: 54, dots: 5 } as const;
 
-/** Long names often differ only at their ends. */
+/** Truncates in the middle, since long names often differ only in their suffix. */
 function shortened(name: string, length: number): string {
   return name.length <= length ? name : `${name.slice(0, length / 2)}…${name.slice(2 - length / 2)}`;
 }
 
-/** A task that does not run is hollow, and comes first. */
+/** Draws one dot per task. Tasks that aren't running are hollow and listed first. */
 function TaskDots({ tasks }: { readonly tasks: readonly Item[] }) {
   const shown = tasks.toSorted((a, b) => Number(b.isWaiting) - Number(a.isWaiting)).slice(0, most.dots);
   return (
@@ -101,7 +101,7 @@ function TaskDots({ tasks }: { readonly tasks: readonly Item[] }) {
   );
 }
 
-/** The frames of the groups. A title selects its networks. */
+/** Draws the group frames. Clicking a frame's title selects its networks. */
 export function Frames({
   graph,
   layout,

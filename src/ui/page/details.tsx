@@ -16,7 +16,7 @@ interface DetailsProps {
   readonly onTrace: () => void;
 }
 
-/** The panel of a selected item. */
+/** Side panel with the details of a selected item. */
 export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrace }: DetailsProps) {
   const service = item.kind === "service" ? item.id : item.service;
   const members = membersOf(fabric, item).toSorted((a, b) => byName(a.name, b.name));

@@ -1,4 +1,4 @@
-/** Each has its own shape, so that no meaning depends on a colour. The paths fit 16 by 16. */
+/** 16x16 SVG paths. Each icon has a distinct shape, so meaning never depends on color alone. */
 const paths = {
   node: "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1",
   network: "M1.5 8h13M8 8V3M4 8v5M12 8v5",
@@ -11,7 +11,7 @@ const paths = {
   ok: "M2.5 8.5l4 4 7-9",
 } as const;
 
-/** A small picture in the colour of its text. Screen readers say its name. */
+/** An inline icon that inherits the text color and is labeled for screen readers. */
 export function Icon({ name }: { readonly name: keyof typeof paths }) {
   return (
     <svg class={`icon ${name}`} viewBox="0 0 16 16" role="img" aria-label={name}>

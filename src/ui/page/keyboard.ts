@@ -1,6 +1,6 @@
 import { useLayoutEffect } from "preact/hooks";
 
-/** Runs an action for each key. While the user types into a field, only Escape counts. */
+/** Binds global keyboard shortcuts. Only Escape is active while typing in a field. */
 export function useShortcuts(actions: Readonly<Record<string, () => void>>): void {
   useLayoutEffect(() => {
     const onKey = (event: KeyboardEvent) => {
@@ -29,7 +29,7 @@ const directions: Readonly<Record<string, readonly [x: number, y: number]>> = {
   ArrowDown: [0, 1],
 };
 
-/** Lets an arrow key move the focus to the nearest button in its direction, within the element that listens. */
+/** Arrow key handler that focuses the nearest button in that direction within the current element. */
 export function focusByArrow(event: KeyboardEvent): void {
   const { target, currentTarget, key, altKey } = event;
   const direction = directions[key];
@@ -43,13 +43,13 @@ export function focusByArrow(event: KeyboardEvent): void {
     return { button, ahead: right * x + down * y, aside: Math.abs(right * y + down * x) };
   })
     .filter(({ ahead }) => ahead > 5)
-    // A button straight ahead comes first, so that the arrows reach every button.
+    // Prefer buttons in the same row or column, so that every button is reachable.
     .sort((a, b) => Number(a.aside > 5) - Number(b.aside > 5) || a.ahead + a.aside - b.ahead - b.aside);
   event.preventDefault();
   nearest?.button.focus();
 }
 
-/** Moves the focus to the map's card that had it last, or else to the first one that matches the search. */
+/** Focuses the most recently focused card, or else the first search match. */
 export function focusMap(): void {
   const card = (selector: string) => document.querySelector<HTMLElement>(`.card:not(.peer)${selector}`);
   (card('[tabindex="0"]') ?? card(""))?.focus();

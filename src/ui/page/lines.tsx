@@ -6,12 +6,12 @@ import { type Point, pathOf, type Route } from "../map/routes.ts";
 interface LinesProps {
   readonly routes: readonly Route[];
   readonly graph: Graph;
-  /** The ids of cards. If there are some, the lines of all others fade. */
+  /** IDs of the selected cards. If there are any, unrelated lines are dimmed. */
   readonly selected: ReadonlySet<string>;
   readonly isTracing: boolean;
 }
 
-/** The lines of the map. The tables tell the same to screen readers. */
+/** The map's connection lines. Hidden from screen readers, since the tables have the same data. */
 export function Lines({ routes, graph, selected, isTracing }: LinesProps) {
   const titles = new Map(graph.cards.map(({ id, title }) => [id, title]));
   const isInFront = ({ from, to, kind }: Line) =>
@@ -39,15 +39,15 @@ export function Lines({ routes, graph, selected, isTracing }: LinesProps) {
   );
 }
 
-/** Returns a text such as `1.5kB/s`, and an empty one for no traffic. */
+/** Formats a rate such as `1.5kB/s`. Returns an empty string for zero. */
 export function rateText(bytesPerSecond: number): string {
   return bytesPerSecond === 0 ? "" : `${byteSizeText(bytesPerSecond)}/s`;
 }
 
-/** The length of an arrow's head and of a cross, in px. */
+/** Length of the arrowhead and cross markers, in pixels. */
 const tip = 10;
 
-/** What passes ends in an arrow, and what does not in a cross. */
+/** Draws one line, ending in a cross if the traffic is denied or lost, and an arrow otherwise. */
 function Stroke({
   kind,
   width,
@@ -84,7 +84,7 @@ const meanings = [
   ["lost", "lost between nodes"],
 ] as const;
 
-/** Explains the lines, and says if some are left out. */
+/** Legend for the line styles, with a notice if some lines are hidden. */
 export function Legend({ drawn, all }: { readonly drawn: number; readonly all: number }) {
   return (
     <p class="legend">

@@ -15,14 +15,14 @@ import type { Tracer } from "./tracer.ts";
 interface MapProps {
   readonly fabric: Fabric;
   readonly settings: Settings;
-  /** The ids of the items that pass the filter. Undefined without a filter. */
+  /** IDs of the items that match the filter, or undefined if there is no filter. */
   readonly matches: ReadonlySet<string> | undefined;
   readonly tracer: Tracer;
   readonly onChoose: Choose;
   readonly onUnfold: (group: string) => void;
 }
 
-/** The map. Its cards are real buttons, so keyboards, screen readers and the browser's zoom work with them. */
+/** The network map. Cards are native buttons, so they work with keyboards, screen readers and zoom. */
 export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfold }: MapProps) {
   const view = useRef<HTMLElement>(null);
   const width = useWidth(view);
@@ -32,7 +32,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
   const { graph, layout } = useArrangement({ fabric, settings, matches, pinned, columns: columnsIn(width) });
   const isChosen = ({ id, service = "" }: Item) => chosen.includes(id) || chosen.includes(service);
   const selected = new Set(graph.cards.filter((card) => itemsOn(card).some(isChosen)).map(({ id }) => id));
-  // The way of a probe that was answered ends at its target, and not back at its start.
+  // For a successful probe, omit the return path so that the highlight ends at the target.
   const way = wayOf(
     tracer.hops.filter(({ Direction }) => Direction === "forward" || !tracer.result?.Reachable),
     graph,
@@ -40,7 +40,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
   const lines = mainLines(graph.lines, selected);
   const height = grid.height(layout);
 
-  // Tab stops once on the map, and the arrows move within it.
+  // Roving tabindex: the map is a single tab stop, and arrow keys move within it.
   const [focused, setFocused] = useState("");
   const tabStop = layout.cells.has(focused) ? focused : graph.cards[0]?.id;
   useEffect(() => showChoice(view.current), [chosen.join(), way.last, settings.groupBy]);
@@ -79,7 +79,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
   );
 }
 
-/** A trace between the cards of two nodes has to run between these nodes. So it takes a task, and not the whole service. */
+/** Picks the item for a clicked card. When tracing by node, a service means its task on that node. */
 function meantBy({ item, members }: Card, { groupBy }: Settings, { isOpen }: Tracer): string {
   const task = isOpen && groupBy === "node" ? members.find(({ isWaiting }) => !isWaiting) : undefined;
   return (task ?? item)?.id ?? "";

@@ -1,4 +1,4 @@
-// The entrance of the browser's bundle.
+// Entry point of the browser bundle.
 import { render } from "preact";
 import { App } from "./app.tsx";
 

@@ -4,7 +4,7 @@ import type { Fabric } from "../fabric.ts";
 import { type Answer, request } from "./requests.ts";
 import { Table } from "./table.tsx";
 
-/** The policy matrix of one network, and a menu of the networks that have policies. */
+/** Shows a network's policy matrix, with a selector for the networks that have policies. */
 export function Policies({ fabric: { policies } }: { readonly fabric: Fabric }) {
   const [wanted, setWanted] = useState("");
   const shown = policies.find(({ network }) => network === wanted) ?? policies[0];
@@ -34,14 +34,14 @@ export function Policies({ fabric: { policies } }: { readonly fabric: Fabric }) 
   );
 }
 
-/** A matrix changes with the policies and with the containers. In ms. */
+/** The matrix is polled because it changes along with policies and containers. */
 const againMs = 5000;
 
 function Matrix({ network }: { readonly network: string }) {
   const [answer, setAnswer] = useState<Answer<PolicyMatrix>>({ state: "waiting" });
   useEffect(() => {
     const ask = () => request<PolicyMatrix>(`matrix?network=${encodeURIComponent(network)}`).then(setAnswer);
-    // A hidden page gets no frames, and so asks nothing.
+    // requestAnimationFrame doesn't fire in a hidden tab, which pauses polling.
     const timer = setTimeout(() => requestAnimationFrame(ask), answer.state === "waiting" ? 0 : againMs);
     return () => clearTimeout(timer);
   }, [network, answer]);

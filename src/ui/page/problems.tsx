@@ -2,7 +2,7 @@ import type { Fabric, Item, Problem } from "../fabric.ts";
 import { Icon } from "./icon.tsx";
 import type { Choose } from "./settings.ts";
 
-/** The panel while nothing is selected: what there is, what is wrong, and what the map lacks. */
+/** Default side panel: resource counts, problems, and notices about missing data. */
 export function Overview({ fabric, onChoose }: { readonly fabric: Fabric; readonly onChoose: Choose }) {
   const { host, items, problems, gaps, outage } = fabric;
   if (host === "") return null;
@@ -36,7 +36,7 @@ export function Overview({ fabric, onChoose }: { readonly fabric: Fabric; readon
 
 const mostProblems = 50;
 
-/** Each problem with its reason, its remedy, and links to those of `items` that it concerns. */
+/** Lists problems with their cause, suggested fix, and links to the affected `items`. */
 export function ProblemList({
   problems,
   items,
@@ -72,7 +72,7 @@ export function ProblemList({
   );
 }
 
-/** The names of items, each of which selects its item. */
+/** Renders item names as links that select the item. */
 export function ItemLinks({
   items,
   onChoose,

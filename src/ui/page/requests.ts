@@ -1,23 +1,23 @@
-// The page's requests to `weft ui`. Their paths are relative, so each has the token.
+// Browser requests to the `weft ui` server. URLs are relative, so they inherit the token in the page's path.
 
 import { useEffect, useState } from "preact/hooks";
 import { emptyFabric, type Fabric } from "../fabric.ts";
 
-/** Watching costs the nodes some work, so it pauses when the page has been hidden for so many ms. */
+/** Live updates put load on the nodes, so they pause after the tab has been hidden for this long. */
 const hiddenMs = 300_000;
 
 const ended = "weft ui does not answer: if it has ended, start it again, and open its new address";
 const refused =
   "weft ui has refused this page: it serves four pages at a time, and has a new address after each start";
 
-/** Returns the fabric, and renders again when it changes. */
+/** Subscribes to the live map data, re-rendering on each update. */
 export function useFabric(): Fabric {
   const [fabric, setFabric] = useState(emptyFabric);
   const isWatched = useIsWatched();
   useEffect(() => {
     const change = (fields: Partial<Fabric>) => setFabric((before) => ({ ...before, ...fields }));
     if (!isWatched) return change({ outage: "the page was hidden, and is catching up" });
-    const source = new EventSource("fabric"); // it connects again by itself
+    const source = new EventSource("fabric"); // reconnects automatically
     source.onmessage = ({ data }) => change(JSON.parse(data));
     source.onerror = () => change({ outage: source.readyState === EventSource.CLOSED ? refused : ended });
     return () => source.close();
@@ -41,13 +41,16 @@ function useIsWatched(): boolean {
   return isWatched;
 }
 
-/** How far a request has got. */
+/** The state of an asynchronous request. */
 export type Answer<T> =
   | { readonly state: "waiting" }
   | { readonly state: "done"; readonly value: T }
   | { readonly state: "failed"; readonly reason: string };
 
-/** Gets a path, or posts `body` to it. Never rejects. The server and the page come from one build, so no schema checks the answer. */
+/**
+ * GETs `path`, or POSTs `body` to it. Never rejects. The response isn't validated, because the server and the
+ * page come from the same build.
+ */
 export async function request<T>(path: string, body?: object): Promise<Answer<T>> {
   try {
     const response = await fetch(path, body && { method: "POST", body: JSON.stringify(body) });
@@ -55,6 +58,6 @@ export async function request<T>(path: string, body?: object): Promise<Answer<T>
       ? { state: "done", value: await response.json() }
       : { state: "failed", reason: await response.text() };
   } catch {
-    return { state: "failed", reason: ended }; // browsers tell no more than that it has failed
+    return { state: "failed", reason: ended }; // fetch errors carry no useful detail
   }
 }

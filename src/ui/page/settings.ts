@@ -1,18 +1,17 @@
 import type { Filter } from "../map/filter.ts";
 import type { View } from "../map/graph.ts";
 
-/** What the user has chosen. */
+/** The user's view settings and selection. */
 export interface Settings extends Filter {
   readonly groupBy: View["groupBy"];
-  /** The ids of the services and the groups that show all their members. */
+  /** IDs of the expanded services and groups. */
   readonly unfolded: ReadonlySet<string>;
-  /** The ids of the items whose details are shown. A group's title selects all its networks. */
+  /** IDs of the items in the details panel. Clicking a group title can select several networks. */
   readonly selected: readonly string[];
-  /** Counts how often the user has asked for new places. */
+  /** Incremented by "Tidy up" to force a new layout. */
   readonly arrangement: number;
 }
 
-/** The settings of a page that has just been opened. */
 export const firstSettings: Settings = {
   search: "",
   scope: "",
@@ -22,12 +21,12 @@ export const firstSettings: Settings = {
   arrangement: 0,
 };
 
-/** Unfolds a service or a group, or folds it if it is unfolded. */
+/** Toggles a service or group between expanded and collapsed. */
 export function withUnfolded({ unfolded: before }: Settings, id: string): Pick<Settings, "unfolded"> {
   const unfolded = new Set(before);
   if (!unfolded.delete(id)) unfolded.add(id);
   return { unfolded };
 }
 
-/** Selects items by their ids, or nothing. During a trace, it takes the first as an end of the trace. */
+/** Selects items by ID, or clears the selection. In trace mode, picks the source or target instead. */
 export type Choose = (...ids: readonly string[]) => void;

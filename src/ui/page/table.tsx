@@ -4,16 +4,16 @@ import { useState } from "preact/hooks";
 interface TableProps<T> {
   readonly header: readonly string[];
   readonly items: readonly T[];
-  /** Keeps the focus in its row while other rows come and go. Default: the row's number. */
+  /** Stable row key, which preserves focus as rows are added and removed. Defaults to the index. */
   readonly keyOf?: (item: T) => string;
   readonly cellsOf: (item: T) => readonly ComponentChild[];
   readonly whenEmpty: string;
 }
 
-/** The page renders each second, so a long table comes in parts of so many rows. */
+/** Long tables are paginated because the page re-renders every second. */
 const rowsAtOnce = 100;
 
-/** A table with one row for each item. */
+/** A paginated table with one row per item. */
 export function Table<T>({ header, items, keyOf, cellsOf, whenEmpty }: TableProps<T>) {
   const [rows, setRows] = useState(rowsAtOnce);
   if (items.length === 0) return <p class="quiet">{whenEmpty}</p>;

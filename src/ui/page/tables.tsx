@@ -11,7 +11,7 @@ import { Table } from "./table.tsx";
 
 interface TablesProps {
   readonly fabric: Fabric;
-  /** The flows are only those of the selected items, or else of the items that pass the filter. */
+  /** Flows are limited to the selected items or, with no selection, to the filter matches. */
   readonly selected: readonly Item[];
   readonly matches: ReadonlySet<string> | undefined;
   readonly onChoose: Choose;
@@ -24,7 +24,7 @@ const tables = [
   ["Events", Events],
 ] as const;
 
-/** The tables beside the map, one at a time. */
+/** The tabbed tables next to the map. */
 export function Tables(props: TablesProps) {
   const [shown, show] = useState<string | undefined>("Flows");
   const [, Shown] = tables.find(([name]) => name === shown) ?? [];
@@ -60,7 +60,7 @@ function Flows({ fabric, selected, matches, onChoose }: TablesProps) {
   const existing = new Set(fabric.items.map(({ id }) => id));
   const end = (id: string, name: string) =>
     existing.has(id) ? <ItemLinks items={[{ id, name }]} onChoose={onChoose} /> : name;
-  // By name and not by rate, so that the rows stay where they are.
+  // Sort by name instead of rate, so that rows don't jump around.
   const keyOf = ({ verdict, from, to, fromName, toName, port }: Traffic) =>
     `${Number(verdict === "allowed")} ${fromName} ${toName} ${port} ${verdict} ${from} ${to}`;
   return (

@@ -11,7 +11,7 @@ interface ToolbarProps {
   readonly onTrace: () => void;
 }
 
-/** The search, the filter, and the buttons above the map. */
+/** Search box, filter and view controls above the map. */
 export function Toolbar({ fabric, settings, isTracing, onChange, onTrace }: ToolbarProps) {
   return (
     <header>
@@ -66,7 +66,7 @@ function ScopeMenu({
   const scopes = new Set([
     ...items.flatMap(({ kind, id }) => (kind === "network" || kind === "node" ? id : [])),
     ...items.flatMap(({ engine }) => (engine === undefined ? [] : `engine:${engine}`)),
-    ...(scope.includes(":") ? [scope] : []), // it may have been removed
+    ...(scope.includes(":") ? [scope] : []), // keep it even if deleted
   ]);
   return (
     <select aria-label="Filter" value={scope} onChange={({ currentTarget }) => onChange(currentTarget.value)}>

@@ -9,7 +9,7 @@ const fields = [
   ["port", "Port", "80 or 53/udp"],
 ] as const;
 
-/** The form of a trace, its verdict, and its hops. */
+/** Side panel with the trace form, verdict and hops. */
 export function TracePanel({ tracer }: { readonly tracer: Tracer }) {
   const { form, hops } = tracer;
   const submit = (event: Event) => {

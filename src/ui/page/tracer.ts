@@ -7,22 +7,22 @@ import { type Answer, request } from "./requests.ts";
 interface TraceState {
   readonly isOpen: boolean;
   readonly form: TraceForm;
-  /** A port that the user has typed stays for the next trace. */
+  /** A manually entered port is kept for the next trace. */
   readonly isPortTyped: boolean;
-  /** The ids of the items that the user has chosen as the ends. */
+  /** IDs of the items selected as source and target. */
   readonly chosen: readonly string[];
   readonly answer: Answer<Trace> | undefined;
 }
 
-/** The trace that the user prepares or looks at. */
+/** State and actions for the trace panel. */
 export interface Tracer extends TraceState {
-  /** The hops that have lit up so far. */
+  /** The hops that the animation has revealed so far. */
   readonly hops: readonly TraceHop[];
-  /** Set when all hops have lit up. */
+  /** Set once the animation has revealed all hops. */
   readonly result: Trace | undefined;
   readonly open: (start: Item | undefined) => void;
   readonly close: () => void;
-  /** The first item is the start. The second is the target, and sends the probe. A third begins anew. */
+  /** The first call sets the source, the second sets the target and probes, and a third starts over. */
   readonly choose: (item: Item) => void;
   readonly edit: (fields: Partial<TraceForm>) => void;
   readonly send: () => void;
@@ -36,7 +36,7 @@ const closed: TraceState = {
   answer: undefined,
 };
 
-/** Keeps the state of a trace. */
+/** Hook that manages the trace panel's state. */
 export function useTracer(fabric: Fabric): Tracer {
   const [state, setState] = useState(closed);
   const { form, isPortTyped, chosen, answer } = state;
@@ -50,7 +50,7 @@ export function useTracer(fabric: Fabric): Tracer {
     const waiting = { state: "waiting" } as const;
     setState({ ...next, answer: waiting });
     const answer = await request<Trace>("trace", body);
-    setState((now) => (now.answer === waiting ? { ...now, answer } : now)); // the user may have begun another trace
+    setState((now) => (now.answer === waiting ? { ...now, answer } : now)); // ignore stale responses
   };
   const chooseStart = ({ id, name, traceFrom: from }: Item) => {
     if (from === undefined)
@@ -89,15 +89,15 @@ export function useTracer(fabric: Fabric): Tracer {
   };
 }
 
-/** Whether the next choice is the target. */
+/** Whether the next selected item will be the target. */
 export function awaitsTarget({ from, to }: TraceForm): boolean {
   return from !== "" && to === "";
 }
 
-/** The pause between two hops, in ms. */
+/** Animation delay between hops. */
 const hopMs = 180;
 
-/** Returns one more hop after each pause, or all at once for a user who wants no motion. */
+/** Reveals hops one at a time, or all at once if the user prefers reduced motion. */
 function useHopByHop(trace: Trace | undefined): readonly TraceHop[] {
   const [lit, setLit] = useState({ trace, count: 0 });
   const all = trace?.Hops ?? [];

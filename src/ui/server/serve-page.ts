@@ -14,16 +14,16 @@ import { FabricWatch } from "../watch/fabric-watch.ts";
 import { addStrictHeaders, isSecret, refuseOtherSites } from "./guard.ts";
 import { isFromOwnUser } from "./socket-owner.ts";
 
-/** What answers the browser. */
+/** The web UI's HTTP handler and entry URLs. */
 export interface PageServer {
   readonly listener: RequestListener;
-  /** The path of the page, with the token. */
+  /** The page's URL path, including the access token. */
   readonly path: string;
-  /** Leads to `path` once. It is for the browser's command line, which other users of the machine can read. */
+  /** One-time redirect to `path`, for the browser's command line, which other local users can read. */
   readonly ticketPath: string;
 }
 
-/** Returns the server of the page. It asks the daemon nothing while no page is open. */
+/** Creates the web UI server. It only queries the daemon while a page is open. */
 export function servePage(parts: UiParts): PageServer {
   const newSecret = () => Buffer.from(parts.random.bytes(16)).toString("hex");
   const [token, ticket] = [newSecret(), newSecret()];
@@ -52,7 +52,7 @@ export function servePage(parts: UiParts): PageServer {
       "/:token/trace",
       bodyLimit({ maxSize: 4096, onError: (context) => context.text("the names are too long", 413) }),
       async (context) => {
-        const { data } = TraceForm.safeParse(await context.req.json().catch(() => undefined)); // no JSON is no form
+        const { data } = TraceForm.safeParse(await context.req.json().catch(() => undefined)); // fails validation
         if (data === undefined) return context.text("a trace needs a start and a target", 400);
         return relay(parts, context, (client) => client.trace(data));
       },
@@ -65,7 +65,7 @@ export function servePage(parts: UiParts): PageServer {
   };
 }
 
-/** The fields of a trace that the page may set. The daemon checks their values. */
+/** The trace fields that the browser may set. The daemon validates their values. */
 const TraceForm = z.strictObject({
   From: z.string(),
   To: z.string(),
@@ -73,7 +73,7 @@ const TraceForm = z.strictObject({
   Protocol: z.enum(["tcp", "udp"]),
 });
 
-/** The build puts the page's files beside the bundle of this one. */
+/** Serves a static asset. The build places assets next to this module's bundle. */
 function file(name: string, type: string) {
   return async (context: Context) =>
     context.body(await readFile(new URL(name, import.meta.url), "utf8"), 200, {
@@ -90,10 +90,10 @@ async function relay(
   return context.body(harmlessJson(answer), 200, { "Content-Type": "application/json" });
 }
 
-/** Each page costs the nodes some work. A browser opens six connections to one server, and needs some for its other requests. */
+/** Each open tab adds load on the nodes and holds one of the browser's six connections per host. */
 const mostPages = 4;
 
-/** A stream ends with its connection. A request's own signal would not fire for one that waits behind another request. */
+/** Ties each SSE stream to its socket, since the abort signal never fires for a pipelined request. */
 function fabricStreams(parts: UiParts): Handler<{ Bindings: HttpBindings }> {
   const pages = new Set<Socket>();
   return (context) => {
@@ -113,10 +113,10 @@ function fabricStreams(parts: UiParts): Handler<{ Bindings: HttpBindings }> {
   };
 }
 
-/** The page arranges the map by the flows in its first message, and the nodes report new flows after a second. In ms. */
+/** Delay the first update: the initial layout depends on flows, which nodes take a second to report. */
 const firstMessageMs = 1500;
 
-/** Sends the whole Fabric, and then its fields that have changed, until `signal` fires. */
+/** Sends a full `Fabric` snapshot, then only the changed fields, until `signal` fires. */
 async function sendFabric(
   parts: UiParts,
   signal: AbortSignal,

@@ -5,13 +5,13 @@ const tables = ["/proc/net/tcp", "/proc/net/tcp6"];
 const established = "01";
 
 /**
- * Whether a connection over the loopback comes from this user or from root. Only Linux tells that
- * (https://docs.kernel.org/networking/proc_net_tcp.html), so the answer is true on other systems.
+ * Whether a loopback connection comes from the current user or root. This relies on /proc/net/tcp
+ * (https://docs.kernel.org/networking/proc_net_tcp.html), so it is always true outside Linux.
  */
 export function isFromOwnUser({ remotePort, localPort }: Socket): boolean {
   if (process.platform !== "linux") return true;
   const portOf = (address = "") => Number.parseInt(address.split(":")[1] ?? "", 16);
-  // The table may change between two parts of one reading, which can skip a row. So it is read twice.
+  // Reading /proc/net/tcp isn't atomic and can skip a row, so read it twice.
   const owners = [...tables, ...tables]
     .filter((table) => existsSync(table))
     .flatMap((table) => readFileSync(table, "utf8").split("\n"))

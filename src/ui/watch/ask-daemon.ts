@@ -2,15 +2,15 @@ import { setMaxListeners } from "node:events";
 import { type ClientOptions, WeftClient } from "../../api/client/index.ts";
 import { type Clock, type Random, WeftError, within } from "../../core/index.ts";
 
-/** What the map needs of the command that shows it. */
+/** Dependencies that the CLI provides to the web UI. */
 export interface UiParts {
-  /** Says how to reach the daemon. It is asked for each request, because a lab's socket moves when its node restarts. */
+  /** Returns the daemon's address. Called per request, since a lab node's socket moves on restart. */
   readonly daemon: () => ClientOptions;
   readonly clock: Clock;
   readonly random: Random;
 }
 
-/** Sends requests, and ends them when `signal` fires. Throws as the client does, and RESPONSE_LOST after `withinMs`. */
+/** Runs API calls that abort when `signal` fires. Throws client errors, or RESPONSE_LOST on timeout. */
 export async function askDaemon<T extends object>(
   { daemon, clock }: UiParts,
   { withinMs, signal }: { readonly withinMs: number; readonly signal: AbortSignal },
@@ -18,7 +18,7 @@ export async function askDaemon<T extends object>(
 ): Promise<T> {
   signal.throwIfAborted();
   const done = new AbortController();
-  setMaxListeners(0, done.signal); // each concurrent request listens
+  setMaxListeners(0, done.signal); // one listener per request
   const end = () => done.abort();
   signal.addEventListener("abort", end);
   try {

@@ -2,14 +2,14 @@ import type { FlowReport } from "../../api/index.ts";
 import type { Clock } from "../../core/index.ts";
 import { type CountedFlow, FlowTable } from "./flow-table.ts";
 
-/** What one node has reported. */
+/** The flows reported by one node. */
 interface OfNode {
   readonly table: FlowTable;
-  /** The last reason why some of its flows are missing, with its time in ms of the monotonic clock. */
+  /** The latest reason for missing flows, with a monotonic timestamp in ms. */
   gap?: { readonly text: string; readonly at: number } | undefined;
 }
 
-/** The flows of all nodes, from the two forms of `weft flows`. */
+/** Aggregates flows from all nodes, combining the live stream with periodic full listings. */
 export class ClusterFlows {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #nodes = new Map<string, OfNode>();
@@ -18,18 +18,18 @@ export class ClusterFlows {
     this.#clock = clock;
   }
 
-  /** Reads the endless stream. Each node first tells all that it knows, and then what is new. */
+  /** Consumes the live stream. Each node sends a snapshot first, followed by deltas. */
   async follow(reports: AsyncIterable<FlowReport>): Promise<void> {
     const complete = new Set<string>();
     for await (const report of reports) {
       if (report.Type === "complete") complete.add(report.Node);
       const { table } = this.#add(report, complete.has(report.Node) ? "news" : "total");
-      // After a restart, a node tells all its old bytes again, and only then says that it was away.
+      // A restarted node resends its byte totals before reporting the gap, so discard the inflated rates.
       if (report.Type === "missing") table.forgetRates();
     }
   }
 
-  /** Reads a whole list, and forgets what it lacks. The stream never says that a flow has ended, and is silent about an idle one. */
+  /** Resyncs from a full listing, since the stream doesn't distinguish closed flows from idle ones. */
   async renew(reports: AsyncIterable<FlowReport>): Promise<void> {
     const began = this.#clock.monotonic();
     const forget = (node: OfNode) => {
@@ -38,7 +38,7 @@ export class ClusterFlows {
     };
     for await (const report of reports) {
       const node = this.#add(report, "total");
-      if (report.Type === "complete") forget(node); // another node may never end its answer
+      if (report.Type === "complete") forget(node); // don't wait for nodes that may hang
     }
     for (const node of this.#nodes.values()) forget(node);
   }
@@ -47,7 +47,7 @@ export class ClusterFlows {
     return [...this.#nodes.values()].flatMap(({ table }) => table.list());
   }
 
-  /** Says of each node why flows of it are missing. */
+  /** Returns a message for each node whose flows are incomplete. */
   gaps(): readonly string[] {
     return [...this.#nodes].flatMap(([name, { gap }]) =>
       gap === undefined ? [] : `flows of ${name} are missing: ${gap.text}`,

@@ -7,15 +7,15 @@ import { problemsOf } from "./problems.ts";
 import { type Records, readRecords } from "./records.ts";
 import { trafficOf } from "./traffic.ts";
 
-/** In ms: the pause between two readings without an event, after an event, and after a failure; and the longest wait for an answer. */
+/** Polling intervals (idle, after an event, after a failure) and the request timeout. */
 const recordsMs = { usual: 5000, least: 200, failed: 1000, answer: 15_000 } as const;
-/** The rates of the flows change without an event. In ms. */
+/** Snapshots are also taken periodically, because flow rates change without any event. */
 const snapshotEveryMs = 1000;
 
-/** A failing job shows on the map, so it needs no log. */
+/** Job failures are shown on the map, so they aren't logged. */
 const log = { info: () => {}, warn: () => {} };
 
-/** Follows a daemon by its API, also through its restarts. It only reads. */
+/** Maintains a live, read-only view of a daemon through its API, across daemon restarts. */
 export class FabricWatch {
   readonly #parts: UiParts;
   readonly #jobs: Jobs;
@@ -37,7 +37,7 @@ export class FabricWatch {
     });
   }
 
-  /** Returns what is known now. */
+  /** Returns the current state of the map. */
   snapshot(): Fabric {
     const outage = this.#reading.failure === undefined ? "" : messageOf(this.#reading.failure);
     const reports = this.#reports;
@@ -66,13 +66,13 @@ export class FabricWatch {
     };
   }
 
-  /** Resolves when each request has been answered once, or has failed. Rejects when the watch ends. */
+  /** Resolves once every initial request has completed or failed. Rejects if the watch is stopped. */
   async untilComplete(): Promise<void> {
     while (this.#reading.failure === undefined && this.#reports?.isComplete !== true)
       await this.untilChanged();
   }
 
-  /** Resolves when the snapshot may have changed. Rejects when the watch ends. */
+  /** Resolves when the snapshot may have changed. Rejects if the watch is stopped. */
   async untilChanged(): Promise<void> {
     let unsubscribe = () => {};
     const changed = new Promise<void>((resolve) => {
@@ -102,7 +102,7 @@ export class FabricWatch {
   }
 }
 
-/** A daemon decides at the start of a stream which nodes it covers, and what they are called. So the streams begin anew when one of these changes. */
+/** Streams are reopened when this key changes, since their node set and names are fixed at the start. */
 function sessionOf({ scope, info, nodes }: Records): string {
   return [scope, info.Name, info.StartedAt, ...nodes.map(nodeName)].join(" ");
 }

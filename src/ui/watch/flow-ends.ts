@@ -4,8 +4,9 @@ import { nodeName } from "./items.ts";
 import type { Records } from "./records.ts";
 
 /**
- * A node calls each address `outside` that none of its own records has. On a map, that would look like a stranger. So this function names
- * the addresses of other nodes, and those in an overlay's own subnet, whose containers have ended. A bridge's subnet may be a LAN.
+ * Reclassifies addresses that a node reported as `outside` only because it has no record of them. Node
+ * addresses become nodes, and addresses in an overlay subnet become (exited) containers. Bridge subnets are
+ * left alone, since they may be a real LAN.
  */
 export function withKnownEnds(report: FlowReport, { nodes, networks }: Records): FlowReport {
   const known = (end: FlowEnd, { Network }: FlowEnd): FlowEnd => {

@@ -1,7 +1,7 @@
 import type { Flow, FlowEnd } from "../../api/index.ts";
 import type { Clock } from "../../core/index.ts";
 
-/** The last report of a flow, with the figures of all its reports. */
+/** A flow's latest report, with counters aggregated over all its reports. */
 export interface CountedFlow {
   readonly flow: Flow;
   readonly count: number;
@@ -11,22 +11,22 @@ export interface CountedFlow {
 interface Entry {
   readonly flow: Flow;
   readonly count: number;
-  /** In ms of the monotonic clock. */
+  /** Monotonic time in ms. */
   readonly lastSeen: number;
-  /** The bytes of the reports, each with its time. */
+  /** Timestamped byte counts for computing the rate. */
   readonly samples: readonly (readonly [at: number, bytes: number])[];
 }
 
-/** The rate of a flow is the mean of so many ms. */
+/** Sliding window over which flow rates are averaged. */
 const rateMs = 10_000;
-/** The table has so many flows, and so many of one client. A scan of ports then hides nobody else's. */
+/** Total and per-client flow limits. The latter keeps a port scan from crowding out other flows. */
 const most = { all: 20_000, ofClient: 1000 } as const;
 
-/** Sums up the flows that one node reports. Each node has its own table, so that a lying one fills no other's. */
+/** Aggregates one node's flows. Tables are per node, so a malicious node can only fill its own. */
 export class FlowTable {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #began: number;
-  /** By client, and then by server, port and verdict. */
+  /** Keyed by client, then by server, port and verdict. */
   readonly #clients = new Map<string, Map<string, Entry>>();
   #size = 0;
 
@@ -35,14 +35,11 @@ export class FlowTable {
     this.#began = clock.monotonic();
   }
 
-  /**
-   * Takes a report. Its figures are either `news` since the report before, or the `total` that the node knows.
-   * Returns false if the table has no room.
-   */
+  /** Adds a report whose counters are deltas (`news`) or totals. Returns false if the table is full. */
   add(flow: Flow, figures: "news" | "total"): boolean {
     if (flow.Outdated) return true;
     const now = this.#clock.monotonic();
-    // Strangers choose their addresses, so they count as one client.
+    // External hosts can spoof their addresses, so they all count as one client.
     const client = flow.From.Kind === "external" ? "outside" : keyOf(flow.From);
     const key = `${keyOf(flow.To)} ${flow.Protocol} ${flow.Port} ${flow.Verdict}`;
     const entries = this.#clients.get(client) ?? new Map<string, Entry>();
@@ -58,7 +55,7 @@ export class FlowTable {
     return true;
   }
 
-  /** Forgets the flows that nobody has reported since a time of the monotonic clock. */
+  /** Evicts flows last seen before `time` (monotonic ms). */
   forgetBefore(time: number): void {
     for (const [client, entries] of this.#clients) {
       for (const [key, { lastSeen }] of entries) if (lastSeen < time && entries.delete(key)) this.#size--;
@@ -66,7 +63,7 @@ export class FlowTable {
     }
   }
 
-  /** Forgets the bytes, and keeps the flows. */
+  /** Clears the rate samples but keeps the flows. */
   forgetRates(): void {
     for (const entries of this.#clients.values())
       for (const [key, entry] of entries) entries.set(key, { ...entry, samples: [] });
@@ -89,7 +86,7 @@ function keyOf({ Kind, Name, Address }: FlowEnd): string {
   return `${Kind} ${Name} ${Address}`;
 }
 
-/** Reports that come together share a sample. So the list stays short, however many there are. */
+/** Merges reports that arrive close together into one sample, to bound the list's length. */
 function withSample(samples: Entry["samples"], now: number, bytes: number): Entry["samples"] {
   const [at = Number.NEGATIVE_INFINITY, before = 0] = samples.at(-1) ?? [];
   return now - at < rateMs / 20 ? samples.with(-1, [at, before + bytes]) : [...samples, [now, bytes]];

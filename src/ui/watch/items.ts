@@ -5,10 +5,10 @@ import { type Item, itemId } from "../fabric.ts";
 import { harmless } from "../hostile-text.ts";
 import type { Records } from "./records.ts";
 
-/** Returns the id of the network that a node knows by a name. */
+/** Resolves a network name, as seen from a node, to its map item ID. */
 type NetworkIdOf = (name: string, node?: string) => string;
 
-/** Returns the nodes, networks, services and containers, each once. */
+/** Builds the deduplicated map items for nodes, networks, services and containers. */
 export function itemsOf(records: Records, lists: readonly NodeList<ContainerSummary>[]): readonly Item[] {
   const { info, networks, nodes, services, tasks } = records;
   const global = new Set(networks.filter(({ Scope }) => Scope === "global").map(({ Name }) => Name));
@@ -28,22 +28,22 @@ export function itemsOf(records: Records, lists: readonly NodeList<ContainerSumm
     ...wantedTasks.map((task) => taskItem(task, networkIdOf)),
     ...containers.flatMap(({ container, node }) => namedBy(container, node, networkIdOf)),
   ];
-  // The first item with an id knows the most.
+  // For duplicate IDs, keep the first item, which is the most detailed.
   const items = new Map<string, Item>();
   for (const item of all) if (!items.has(item.id)) items.set(item.id, item);
   return [...items.values()];
 }
 
-/** A sandbox with its node, and with its task if the daemon knows one. */
+/** A container with its node and, if known, its task. */
 interface PlacedContainer {
   readonly container: ContainerSummary;
   readonly node: string;
   readonly task: Task | undefined;
-  /** True if the sandbox is from the node's last answer before it fell silent. */
+  /** True if this is stale data from before the node stopped responding. */
   readonly isOld: boolean;
 }
 
-/** Leaves out the sandboxes of tasks that have ended. The manager knows that sooner, and also while the node is silent. */
+/** Omits containers of finished tasks. The manager's view is fresher, even if the node is down. */
 function placedContainers(
   lists: readonly NodeList<ContainerSummary>[],
   tasks: readonly Task[],
@@ -63,7 +63,7 @@ function placedContainers(
     );
 }
 
-/** An image can choose its container's labels, but not its name. So the labels count only if the name is that of their task. */
+/** Trusts the service label only if the name matches the task: images can set labels but not names. */
 function serviceOf({
   Name,
   Labels: { [serviceLabel]: service, [taskLabel]: task = "" },
@@ -73,12 +73,12 @@ function serviceOf({
     : undefined;
 }
 
-/** Each network becomes an item, and a lying node could name any number. */
+/** Caps the list, since each network becomes a map item and a malicious node could report any number. */
 function networksOf({ Networks }: ContainerSummary): readonly string[] {
   return Networks.slice(0, 100);
 }
 
-/** Returns an item of which only the name is known. */
+/** Creates a minimal map item from just a name. */
 export function plainItem(kind: Item["kind"], name: string, node?: string): Item {
   return {
     id: itemId(kind, name, node),
@@ -92,7 +92,7 @@ export function plainItem(kind: Item["kind"], name: string, node?: string): Item
   };
 }
 
-/** Returns the name under which a node's answers are listed. A node that has taken another's name has its id behind it. */
+/** Returns the name used in per-node results. A duplicate hostname has the node ID appended. */
 export function nodeName({ UniqueName, Hostname }: Node): string {
   return UniqueName ?? Hostname;
 }
@@ -124,7 +124,7 @@ function networkItem({ Name, Scope, Driver, Internal, IPAM, Labels }: Network, h
 
 function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: NetworkIdOf): Item {
   const { Spec, Running, Desired, VirtualIPs, UpdateStatus } = service;
-  // A task also names the network `ingress`, which the managers have added.
+  // Prefer a task's network list, which includes the implicitly added `ingress` network.
   const networks = tasks.find((task) => task.Service === Spec.Name)?.Networks ?? Object.keys(VirtualIPs);
   return {
     ...plainItem("service", Spec.Name),
@@ -148,7 +148,7 @@ function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: Netw
 function containerItem({ container, node, task, isOld }: PlacedContainer, networkIdOf: NetworkIdOf): Item {
   const { Name, Engine, State, Status, Image, Ports, Labels } = container;
   const service = task?.Service ?? serviceOf(container);
-  // weft does not run the command of an engine's container, so its own state says nothing.
+  // weft doesn't run an external engine's containers, so its own state for them is meaningless.
   const state = task?.State ?? (Engine === undefined ? State : "running");
   return {
     ...plainItem("container", Name, node),
@@ -188,7 +188,7 @@ function taskItem(
   };
 }
 
-/** Only containers tell of the local networks of other nodes, and on a worker of the services. */
+/** Infers networks and services that the daemon can't list from the containers that use them. */
 function namedBy(container: ContainerSummary, node: string, networkIdOf: NetworkIdOf): readonly Item[] {
   const networks = networksOf(container).map((name) => ({
     ...plainItem("network", name, node),
@@ -211,7 +211,7 @@ function detailsOf(texts: Readonly<Record<string, string | undefined>>): Item["d
   return Object.entries(texts).flatMap(([title, text = ""]) => (text === "" ? [] : [[title, text] as const]));
 }
 
-/** The page gets only the beginning of a long text. An image's labels are listed before the user's, so the order is turned. */
+/** Reverses the labels so that the user's come before the image's, since long text gets truncated. */
 function labelsText(labels: Readonly<Record<string, string>>): string {
   return Object.entries(labels)
     .map(([key, value]) => harmless(`${key}=${value}`, 200))

@@ -6,7 +6,7 @@ import { ClusterFlows } from "./cluster-flows.ts";
 import { withKnownEnds } from "./flow-ends.ts";
 import type { Records } from "./records.ts";
 
-/** What the nodes have said last. */
+/** The most recent data from the nodes. */
 interface Latest {
   readonly containers: readonly NodeList<ContainerSummary>[];
   readonly checks: readonly NodeList<Finding>[];
@@ -17,17 +17,17 @@ interface Latest {
 
 interface NodeReportsInit {
   readonly records: Records;
-  /** It stays until the new answers are there, so that the map does not go blank. */
+  /** Previous data, shown until fresh responses arrive so that the map doesn't go blank. */
   readonly earlier: Latest | undefined;
   readonly onChange: () => void;
-  /** Called for each event of the daemon, and when its events break off. */
+  /** Called for each daemon event, and when the event stream ends. */
   readonly onEvent: () => void;
 }
 
-/** How often a question is asked. Each one costs every node some work. */
+/** Polling schedule for a query. Every poll puts load on all nodes. */
 interface Pace {
   readonly everyMs: number;
-  /** These events bring it forward, but not to less than `leastMs` after the last answer. */
+  /** Event types that trigger an early poll, at least `leastMs` after the previous response. */
   readonly after: readonly Event["Type"][];
   readonly leastMs: number;
 }
@@ -39,25 +39,25 @@ const paces = {
   flows: { everyMs: 30_000, after: ["policy", "node"], leastMs: 1000 },
 } as const satisfies Record<string, Pace>;
 
-/** The daemon gives a silent node up sooner. In ms. */
+/** Longer than the daemon's own timeout for an unresponsive node. */
 const withinMs = 45_000;
 const mostEvents = 200;
 
-/** Asks for what only the nodes know. Each question has its own job, because a silent node holds it up for many seconds. */
+/** Polls per-node data. Each query is a separate job, since an unresponsive node can stall it. */
 export class NodeReports {
-  /** The watch renews them for as long as they have the same scope and the same nodes. */
+  /** Updated by `FabricWatch` as long as the scope and node set stay the same. */
   records: Records;
   readonly #parts: UiParts;
   readonly #init: NodeReportsInit;
   readonly #closed = new AbortController();
   readonly #jobs: Jobs;
   readonly #polls = new Map<Job, Pace>();
-  /** The jobs that wait for their first answer. */
+  /** Jobs still waiting for their first response. */
   readonly #unanswered = new Set<Job>();
   #recheck = { problems: "", pauseMs: 0 };
   #latest: Latest;
 
-  /** Asks until {@link close}. */
+  /** Starts polling, which continues until {@link close}. */
   constructor(parts: UiParts, jobs: Jobs, init: NodeReportsInit) {
     this.records = init.records;
     this.#parts = parts;
@@ -93,12 +93,12 @@ export class NodeReports {
     return this.#latest;
   }
 
-  /** Whether each question has been answered once, or has failed. */
+  /** Whether every query has completed or failed at least once. */
   get isComplete(): boolean {
     return this.#unanswered.size === 0;
   }
 
-  /** Says what is missing or old, and why. */
+  /** Returns messages describing missing or stale data. */
   gaps(): readonly string[] {
     const failures = (what: string, lists: readonly NodeList<unknown>[]) =>
       lists.flatMap(({ Node, Failure }) =>
@@ -137,7 +137,10 @@ export class NodeReports {
     });
   }
 
-  /** Many problems pass by themselves, such as those during a promotion. So a new one is checked again soon, and then less often. This pause follows `leastMs`. */
+  /**
+   * Many problems are transient, for example during a promotion, so new ones are rechecked soon, with
+   * exponential backoff. This delay is in addition to `leastMs`.
+   */
   #pauseAfter(checks: Latest["checks"]): number {
     const problems = checks
       .flatMap(({ Node, Items }) =>
@@ -154,7 +157,7 @@ export class NodeReports {
   #follow(name: string, read: (client: WeftClient) => Promise<void>): void {
     const job = this.#jobs.add(name);
     void job.repeat({ pauseMs: 2000 }, () => {
-      job.succeed(); // a stream that works never returns
+      job.succeed(); // a healthy stream never returns
       return read(new WeftClient({ ...this.#parts.daemon(), signal: this.#closed.signal }));
     });
   }
@@ -173,7 +176,7 @@ export class NodeReports {
     for await (const report of client.flows({ follow })) yield withKnownEnds(report, this.records);
   }
 
-  /** A silent daemon does not mean dead containers, so its last list stays. */
+  /** Keeps an unresponsive node's last container list, since its containers may still be running. */
   #withSilentNodes(lists: Latest["containers"]): Latest["containers"] {
     return lists.map((list) => {
       const last = this.#latest.containers.find(({ Node }) => Node === list.Node);

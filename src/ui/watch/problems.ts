@@ -6,8 +6,8 @@ import { nodeName } from "./items.ts";
 import type { Records } from "./records.ts";
 
 /**
- * Returns what is wrong, the worst first. The checks of `weft doctor` take long and run seldom. So the states of nodes and services come
- * from the records, and the losses between nodes from the pings.
+ * Collects problems, most severe first. `weft doctor` checks are slow and infrequent, so node and service
+ * status come from the records instead, and packet loss between nodes from the pings.
  */
 export function problemsOf(
   { info, nodes, services }: Records,
@@ -27,7 +27,7 @@ export function problemsOf(
       about: [itemId("service", service.Spec.Name)],
     })),
   );
-  // No other node may write the remedy for a loss.
+  // Take advice for packet loss only from the connected daemon, since other nodes are untrusted.
   const ofPairs = lossesIn(pings, ofNodes, checks.find(({ Node }) => Node === info.Name)?.Items ?? []);
   const ofHosts = checks.flatMap(({ Node, Items }) =>
     Items.filter((finding) => isWrong(finding) && !isKnownSooner(finding)).map((finding) => ({
@@ -45,7 +45,7 @@ export function problemsOf(
   })).sort((a, b) => urgencyOf(b, info.Name) - urgencyOf(a, info.Name));
 }
 
-/** Without a quorum, the remedies of the other problems do not work. Only the daemon's own word counts for that. */
+/** Ranks quorum loss first, since it blocks other fixes, but only if the connected daemon reports it. */
 function urgencyOf({ Level, Code, about }: Problem, host: string): number {
   return Level === "problem"
     ? 1 + Number(Code === "cluster-quorum" && about.includes(itemId("node", host)))
@@ -64,7 +64,7 @@ function sickContainers({ Node, Items, Failure }: NodeList<ContainerSummary>): r
   }));
 }
 
-/** Returns one problem for each pair of nodes that loses probes. */
+/** Returns one problem per pair of nodes with failing probes. */
 function lossesIn(
   pings: readonly NodePing[],
   ofNodes: readonly Problem[],
@@ -76,7 +76,8 @@ function lossesIn(
     if (Problems[0]?.Code === "not-probed") return [];
     if (!unready.has(itemId("node", To)) || Problems.some(({ Code }) => Code === "packet-loss"))
       return Problems.map(({ Message }) => Message);
-    // A node that answers nobody is one problem, and not one for each pair. But a manager also calls a node down that only it cannot reach.
+    // Report a fully unreachable node once, not per pair. A node marked down that others still reach
+    // indicates a partition.
     return RoundTripMs === undefined && reached.has(To)
       ? [`${To} does not answer ${From}, although it answers other nodes`]
       : [];
@@ -109,7 +110,7 @@ function isWrong({ Level }: Finding): boolean {
   return Level === "problem" || Level === "warning";
 }
 
-/** The check `cluster` only names the nodes that do not answer. */
+/** Whether a doctor finding duplicates one that the records or pings provide sooner. */
 function isKnownSooner({ Code }: Finding): boolean {
   const codes: Finding["Code"][] = [
     "cluster-node-state",
@@ -120,7 +121,7 @@ function isKnownSooner({ Code }: Finding): boolean {
   return codes.includes(Code);
 }
 
-/** A node may lie. So what it says marks only itself and its own containers. */
+/** Nodes are untrusted, so a finding can only flag the reporting node or its own containers. */
 function subjectOf({ Code, Subject }: Finding, node: string): string {
   return Code === "container" ? itemId("container", Subject, node) : itemId("node", node);
 }

@@ -2,20 +2,20 @@ import type { WeftClient } from "../../api/client/index.ts";
 import type { Info, Network, Node, PolicyInfo, Service, Task } from "../../api/index.ts";
 import { isWeftError } from "../../core/index.ts";
 
-/** What a daemon tells from its own memory. So it answers at once, also while another node is silent. */
+/** State that the daemon serves from memory, so reading it never blocks on an unresponsive node. */
 export interface Records {
   readonly info: Pick<Info, "Name" | "StartedAt">;
-  /** Whether the daemon sees a whole cluster, only its own node of one, or a host without a cluster. */
+  /** What the daemon can see: the whole cluster, only its own node, or a standalone host. */
   readonly scope: "cluster" | "node" | "host";
   readonly networks: readonly Network[];
   readonly policies: readonly PolicyInfo[];
-  /** These three are empty unless the scope is `cluster`. */
+  /** `nodes`, `services` and `tasks` are empty unless the scope is `cluster`. */
   readonly nodes: readonly Node[];
   readonly services: readonly Service[];
   readonly tasks: readonly Task[];
 }
 
-/** Throws as the client does. */
+/** Fetches all records concurrently. Propagates API client errors. */
 export async function readRecords(client: WeftClient): Promise<Records> {
   const [info, networks, policies, cluster] = await Promise.all([
     client.info(),

@@ -4,10 +4,10 @@ import { type Fabric, type Item, itemId, outsideClients, type Traffic } from "..
 import type { CountedFlow } from "./flow-table.ts";
 import { plainItem } from "./items.ts";
 
-/** The page gets so many rows each second. */
+/** Maximum number of traffic rows sent to the browser per update. */
 const mostTraffic = 2000;
 
-/** Returns the traffic between the items. Adds the items that only the flows tell of. */
+/** Aggregates flows into traffic between map items, adding items that appear only in flows. */
 export function trafficOf(
   flows: readonly CountedFlow[],
   known: readonly Item[],
@@ -26,7 +26,7 @@ export function trafficOf(
       end.Kind === "container" ? findContainer(containers.get(end.Name) ?? [], end, flow.Node) : undefined;
     if (container !== undefined && !(crowded.has(flow.Node) && end.Service !== undefined)) return container;
     const item = end === flow.From && end.Kind === "external" ? clientsItem : itemNamedBy(end);
-    // If the daemon sees all containers, then this one has ended.
+    // If the daemon sees all containers, an unknown one must have exited, so don't add it.
     if (!items.has(item.id) && (end.Kind === "external" || (!seesAll && end.Name !== end.Address)))
       strangers.set(item.id, item);
     return item;
@@ -72,16 +72,16 @@ export function trafficOf(
   };
 }
 
-/** If the flows are too many, returns the nodes that report more than their share. */
+/** When there are too many flows, returns the nodes that exceed their fair share. */
 function crowdedNodes(flows: readonly CountedFlow[]): ReadonlySet<string> {
   const nodes = groupBy(flows.length > mostTraffic ? flows : [], ({ flow }) => flow.Node);
   return new Set([...nodes].flatMap(([node, { length }]) => (length > mostTraffic / nodes.size ? node : [])));
 }
 
-/** Traffic with the name of a node that has reported it. */
+/** A traffic row tagged with the node that reported it. */
 type Row = Traffic & { readonly reporter: string };
 
-/** Returns the rows for the page. The nodes take turns, so that none displaces the others. Each gives its denied and then its fastest rows. */
+/** Selects rows round-robin across nodes for fairness, taking denied flows first, then the busiest. */
 function mainRows(rows: readonly Row[]): readonly Traffic[] {
   const sorted = rows.toSorted(
     (a, b) =>
@@ -101,7 +101,7 @@ const clientsItem: Item = {
   details: [["Addresses", "The table of flows names the last client of each port. weft flows lists all."]],
 };
 
-/** On local networks, several nodes may have the same name at the same address. */
+/** Disambiguates same-named containers, which can even share an IP on different nodes' local networks. */
 function findContainer(
   namesakes: readonly Item[],
   { Address, Network = "" }: FlowEnd,

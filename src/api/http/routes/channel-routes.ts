@@ -1,6 +1,6 @@
 import { type AnyRoute, route } from "../route.ts";
 
-/** Routes that open a channel to a container. */
+/** Routes that open a channel for exec, attach and port forwarding. */
 export const channelRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",

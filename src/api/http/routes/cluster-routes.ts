@@ -15,7 +15,6 @@ import {
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
 
-/** Routes for the cluster and its nodes. */
 export const clusterRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",

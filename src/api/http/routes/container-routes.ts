@@ -16,7 +16,6 @@ const KillParameters = z.strictObject({
   signal: z.string().min(1).default("SIGKILL").meta({ description: "The signal's name or number." }),
 });
 
-/** Routes for sandboxes and their commands. */
 export const containerRoutes: readonly AnyRoute[] = [
   plannedRoute({
     method: "POST",

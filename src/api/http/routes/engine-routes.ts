@@ -1,7 +1,6 @@
 import { Attach, ContainerEndpoint, Detach, Engine, EngineAdd, EngineChanges } from "../../schema/index.ts";
 import { type AnyRoute, route } from "../route.ts";
 
-/** Routes for container engines. */
 export const engineRoutes: readonly AnyRoute[] = [
   route({
     method: "GET",

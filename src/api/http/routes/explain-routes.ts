@@ -24,7 +24,7 @@ const Port = z
     description: "Only the packets from and to this port.",
   });
 
-/** Routes that say how the network is, and why something does not work. */
+/** Observability and troubleshooting routes. */
 export const explainRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",

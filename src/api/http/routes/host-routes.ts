@@ -11,7 +11,7 @@ import {
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, plannedRoute, route } from "../route.ts";
 
-/** The content type of Prometheus' text format, version 0.0.4. */
+/** Content type of the Prometheus text exposition format. */
 export const metricsType = "text/plain; version=0.0.4; charset=utf-8";
 
 const EventParameters = z.strictObject({
@@ -23,7 +23,6 @@ const EventParameters = z.strictObject({
   filters: FiltersText,
 });
 
-/** Routes for the daemon and its host. */
 export const hostRoutes: readonly AnyRoute[] = [
   route({
     method: "GET",

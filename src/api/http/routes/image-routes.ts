@@ -10,7 +10,7 @@ import {
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
 
-/** Routes for the host's images. A slash in an image's name is escaped in a path. */
+/** Slashes in an image name must be percent-encoded in the path. */
 export const imageRoutes: readonly AnyRoute[] = [
   route({
     method: "GET",

@@ -26,7 +26,7 @@ const openApiRoute = route({
   run: () => openApi(),
 });
 
-/** All routes of the HTTP interface. */
+/** All routes of the daemon's HTTP API. */
 export const routes: readonly AnyRoute[] = [
   ...hostRoutes,
   ...explainRoutes,
@@ -47,11 +47,11 @@ export const routes: readonly AnyRoute[] = [
 
 let document: Readonly<Record<string, unknown>> | undefined;
 
-/** Returns the OpenAPI 3.1 description of {@link routes}. docs/reference/openapi.json has the same content. */
+/** Returns the OpenAPI 3.1 document for {@link routes}, as in docs/reference/openapi.json. */
 export function openApi(): Record<string, unknown> {
   document ??= openApiDocument(routes);
   return document;
 }
 
-/** Answers the requests to the daemon's socket. */
+/** Handles requests on the daemon's Unix socket. */
 export const hostApplication = new Application(routes);

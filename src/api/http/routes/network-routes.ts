@@ -10,7 +10,6 @@ import {
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, flag, plannedRoute, route } from "../route.ts";
 
-/** Routes for networks and their connections to sandboxes. */
 export const networkRoutes: readonly AnyRoute[] = [
   plannedRoute({
     method: "POST",

@@ -11,7 +11,7 @@ import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
 
 const text = (description: string) => z.string().min(1).max(300).optional().meta({ description });
 
-/** The routes for network policies, and for the flows that they judge. */
+/** Routes for network policies and flow logs. */
 export const policyRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",

@@ -2,7 +2,7 @@ import { z } from "zod";
 import { Created, Secret, SecretCreate } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, route } from "../route.ts";
 
-/** Returns the routes for the cluster's secrets, or those for its configs. */
+/** Builds the routes for secrets or configs, which share the same API. */
 export function secretRoutes(kind: "secret" | "config"): readonly AnyRoute[] {
   const plural = `${kind}s` as const;
   const capitalised = kind === "secret" ? "Secret" : "Config";

@@ -10,7 +10,6 @@ import {
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, flag, LogTime, route, Tail } from "../route.ts";
 
-/** Routes for the services of the cluster. */
 export const serviceRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",

@@ -1,7 +1,7 @@
 import { StackChange, StackSpec } from "../../schema/index.ts";
 import { type AnyRoute, route } from "../route.ts";
 
-/** Routes for stacks. Clients list a stack's services and networks by their label. */
+/** There is no list route: clients find a stack's services and networks by label. */
 export const stackRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",
@@ -10,7 +10,7 @@ export const stackRoutes: readonly AnyRoute[] = [
     summary:
       "Creates or changes networks, secrets, configs and services, all or none, and gives them the label weft.stack.",
     body: StackSpec,
-    bodyBytes: 16 * 1024 * 1024, // it has the data of secrets and configs
+    bodyBytes: 16 * 1024 * 1024, // includes secret and config data
     answer: { kind: "list", item: StackChange },
     run: ({ services }, { reference, body, signal }) => services.deployStack(reference, body, signal),
   }),

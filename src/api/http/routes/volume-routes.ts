@@ -9,7 +9,6 @@ import {
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersText, route } from "../route.ts";
 
-/** Routes for named volumes. */
 export const volumeRoutes: readonly AnyRoute[] = [
   route({
     method: "POST",

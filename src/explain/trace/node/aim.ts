@@ -8,8 +8,8 @@ import { nameDenial } from "./rulings.ts";
 import { netnsOf, servicesAt, type TraceParts } from "./trace-parts.ts";
 
 /**
- * Looks up the target as the sender would, and chooses the probes. The kernel gives the connections of a service to its tasks in turn,
- * so a service gets two probes for each task. Throws SANDBOX_NOT_FOUND.
+ * Resolves the target as the sender would and plans the probes. Services are load balanced round-robin, so a
+ * service gets two probes per task. Throws SANDBOX_NOT_FOUND.
  */
 export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6: boolean): Promise<Aim> {
   const { controller, node, facts } = parts;
@@ -18,7 +18,7 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
   const lookup = await lookUp(parts, sandbox, to, isIpv6);
   const { addresses } = lookup;
 
-  // Only a node that follows a network knows who has its addresses.
+  // A node has to subscribe to a network to learn who owns its addresses.
   for (const { id, subnets } of node.records.networks)
     if (subnets.some(({ subnet }) => addresses.some((address) => contains(subnet, address))))
       await node.overlay.follow(id);
@@ -52,7 +52,10 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
   };
 }
 
-/** Returns the nodes that have one of these addresses. The records know only one or two of each node, so any node on the subnet may. */
+/**
+ * Returns the nodes with one of `addresses`. Records list only one or two addresses per node, so this falls
+ * back to every node on the same subnet.
+ */
 function hostsAt({ node }: TraceParts, addresses: readonly IpAddress[]): readonly Id[] {
   const { nodes } = node.records;
   const known = nodes.filter(({ address, vtep }) => addresses.includes(address) || addresses.includes(vtep));

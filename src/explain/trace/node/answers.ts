@@ -6,12 +6,12 @@ import { NodeWatch } from "./node-watch.ts";
 import { sendProbe } from "./probe.ts";
 import { netnsOf, type TraceParts } from "./trace-parts.ts";
 
-/** A watch ends after so many ms, also if its trace has died. */
+/** Tracing on a node stops after this long, even if the node that requested it has died. */
 const watchMs = 20_000;
-/** The most rounds that a node watches at a time. Each slows the host's packets a little. */
+/** Maximum concurrent trace rounds per node. Each one adds some per-packet overhead. */
 const mostWatches = 16;
 
-/** Lets this host take part in traces, until `signal` fires. */
+/** Serves trace RPCs on this host until `signal` aborts. */
 export function answerTraces(parts: TraceParts, signal: AbortSignal): void {
   const { node, controller, clock } = parts;
   const { questions } = node;
@@ -42,7 +42,7 @@ export function answerTraces(parts: TraceParts, signal: AbortSignal): void {
     clock.sleep(watchMs, ended.signal).then(
       () => end(round.id),
       () => {},
-    ); // the report has ended it
+    ); // canceled by the report
     return [];
   });
   questions.answer(probeQuestion, (round) =>

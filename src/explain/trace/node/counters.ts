@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { inNetnsAt } from "../../../kernel/index.ts";
 import type { Counter } from "../evidence.ts";
 
-/** The kernel's names of each counter, as nstat(8) prints them. */
+/** The kernel's names for each counter, as printed by nstat(8). */
 const kernelNames: Readonly<Record<Counter, readonly string[]>> = {
   "reverse path": ["TcpExtIPReversePathFilter"],
   checksum: [
@@ -17,19 +17,19 @@ const kernelNames: Readonly<Record<Counter, readonly string[]>> = {
   "no IPsec state": ["XfrmInNoStates", "XfrmOutNoStates", "XfrmInStateProtoError"],
 };
 
-/** Returns the text of files below /proc as the namespace at `netns` sees them. A file that the kernel lacks is empty. */
+/** Reads /proc files from inside the `netns` namespace. Missing files read as empty strings. */
 export function readProcFiles(netns: string, paths: readonly string[]): readonly string[] {
   const read = (path: string) => {
     try {
       return readFileSync(`/proc/${path}`, "utf8").trim();
     } catch {
-      return ""; // its module is not loaded, or its link has gone
+      return ""; // module not loaded, or link removed
     }
   };
   return inNetnsAt(netns, () => paths.map(read));
 }
 
-/** Returns a function that says which counters of a namespace have risen since this call. Both throw KernelError. */
+/** Snapshots the counters and returns a function listing those that grew. Both throw KernelError. */
 export function watchCounters(netns: string): () => readonly Counter[] {
   const before = readCounters(netns);
   return () => {
@@ -40,7 +40,7 @@ export function watchCounters(netns: string): () => readonly Counter[] {
   };
 }
 
-/** Some files have a name and a value on each line. The others have a line of names and a line of values for each protocol. */
+/** Parses both /proc formats: "name value" lines, and per-protocol header and value line pairs. */
 function readCounters(netns: string): ReadonlyMap<string, number> {
   const files = ["snmp", "netstat", "snmp6", "xfrm_stat"].map((name) => `thread-self/net/${name}`);
   const lines = readProcFiles(netns, files)

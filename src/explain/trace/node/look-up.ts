@@ -10,12 +10,12 @@ import { most } from "../evidence.ts";
 import type { Lookup } from "../questions.ts";
 import type { TraceParts } from "./trace-parts.ts";
 
-/** How long a name server may take, in ms. A node's name has a second meaning, so the trace waits less for it. */
+/** DNS timeouts. Shorter for node names, which can fall back to the node's address. */
 const answerMs = { usual: 2200, forNode: 300 } as const;
-/** The C library asks no more servers than this (resolv.conf(5)). */
+/** libc uses at most three name servers (resolv.conf(5)). */
 const mostServers = 3;
 
-/** Finds a name's addresses as a program in the sandbox would, or on the host: in its /etc/hosts, and then by its /etc/resolv.conf. */
+/** Resolves a name as a process in the container or host would: /etc/hosts first, then DNS. */
 export async function lookUp(
   parts: TraceParts,
   sandbox: Sandbox | undefined,
@@ -44,7 +44,7 @@ export async function lookUp(
       ),
     );
   const search = (family: Family) => firstAddresses(candidates(name, conf).map((one) => ask(one, family)));
-  // weft's resolver knows this name by itself. So its answer tells whose fault a silence is.
+  // weft resolves the container's own name locally, so this separates resolver and upstream failures.
   const ownName =
     sandbox && asked.includes(parseAddress(resolverAddress)) ? ask(sandbox.containerId, 4) : undefined;
   const replies = { 4: search(4), 6: search(6) };
@@ -63,7 +63,7 @@ export async function lookUp(
   return { result, addresses: [], asked, ...(isResolverAlive && { upstream: upstreamOf(sandbox) }) };
 }
 
-/** A container may have changed its files, and Docker gives it others than weft's. So a process of the container shows them. */
+/** Reads files through a container process, since the container or Docker may have replaced weft's. */
 function filesOf(sandbox: Sandbox | undefined): (path: string) => string {
   const pid =
     sandbox?.info().hostNetns === false ? containerProcesses().get(statSync(sandbox.key).ino) : undefined;
@@ -84,7 +84,7 @@ function addressesIn(hosts: string, name: string) {
   });
 }
 
-/** Returns the names to ask for, in the order of resolv.conf(5). */
+/** Returns the names to query, in resolv.conf(5) search order. */
 function candidates(name: string, { search, options }: ResolvConf): readonly string[] {
   if (name.endsWith(".")) return [name];
   const leastDots = Number(
@@ -94,7 +94,7 @@ function candidates(name: string, { search, options }: ResolvConf): readonly str
   return name.split(".").length > leastDots ? [name, ...inDomains] : [...inDomains, name];
 }
 
-/** A program takes the word of the first server that has one. */
+/** Like libc, uses the first server that gives a definitive answer. */
 async function firstReply(replies: readonly Promise<ServerReply>[]): Promise<ServerReply> {
   let failure: ServerReply = { kind: "silent" };
   for await (const reply of replies) {

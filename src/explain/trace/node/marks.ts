@@ -1,4 +1,4 @@
-// The tables that let the kernel report a probe. The kernel forgets `nftrace` at each veth and in a tunnel, so each hook sets it again.
+// Tables that set `nftrace` on probes. Veths and tunnels clear the flag, so every hook sets it again.
 
 import { familyOf, protocolNumbers } from "../../../core/index.ts";
 import type { TunnelPorts } from "../../../drivers/index.ts";
@@ -8,32 +8,32 @@ import type { Round } from "../questions.ts";
 
 const { jump, limit, match, meta, payload, payloadBits, rules, setMeta } = nftables;
 
-/** A rule that recognizes a packet, with what this says about the packet. */
+/** A rule that matches a traced packet, along with the packet's probe, direction and layer. */
 export interface Mark extends Pick<Sighting, "probe" | "way" | "layer"> {
   readonly clauses: readonly nftables.Clause[];
 }
 
-/** The chain with one rule for each {@link Mark}, in their order. */
+/** The chain that holds one rule per {@link Mark}, in order. */
 export const markChain = "mark";
 
-/** A chain at the start and one at the end of each hook prove that a packet has entered the hook, and that it has left it. */
+/** Chains at the lowest and highest priority show whether a packet entered and left each hook. */
 const edges = { start: -(2 ** 31) + 1, end: 2 ** 31 - 2 } as const;
 const hooks = ["prerouting", "input", "forward", "output", "postrouting"] as const;
 
-/** TCP's flags (RFC 9293 §3.1), and what ICMP and ICMPv6 call themselves and their echoes (RFC 792, RFC 4443 §4). */
+/** TCP flags (RFC 9293 §3.1), and ICMP protocol numbers and echo types (RFC 792, RFC 4443 §4). */
 const flags = { syn: 0x02, reset: 0x04, push: 0x08 } as const;
 const icmp = { 4: { protocol: 1, there: 8, back: 0 }, 6: { protocol: 58, there: 128, back: 129 } } as const;
-/** The bytes of the headers of UDP, VXLAN and Ethernet, and what the inner IP header looks like. */
+/** Combined size of the UDP, VXLAN and Ethernet headers, and the layout of the inner IP header. */
 const beforeInnerIp = 8 + 8 + 14;
 const innerIp = {
   4: { type: 0x0800, protocolAt: 9, bytes: 20 },
   6: { type: 0x86dd, protocolAt: 6, bytes: 40 },
 } as const;
 const neighbourDiscovery = { from: 135, to: 136 } as const;
-/** A trace looks at no more than so many samples a second. */
+/** Rate limit for sampled ESP and neighbor discovery packets. */
 const samplesPerSecond = 20;
 
-/** Returns the marks for a table of a family. A host passes `tunnels`, to see the packets that carry the probes to other hosts. */
+/** Returns the marks for a table family. Hosts pass `tunnels` to also match encapsulated probes. */
 export function marksFor(round: Round, family: nftables.TableFamily, tunnels?: TunnelPorts): readonly Mark[] {
   const ofProbes = round.probes.flatMap(({ address, tag }, probe) =>
     (["there", "back"] as const).flatMap((way): Mark[] => {
@@ -60,7 +60,7 @@ export function marksFor(round: Round, family: nftables.TableFamily, tunnels?: T
   const sample = (layer: Mark["layer"], clause: nftables.Clause): Mark => ({
     way: "there",
     layer,
-    // Each packet meets the limit in several chains.
+    // Scale the limit, because each packet is counted in several chains.
     clauses: [clause, limit(samplesPerSecond * hooks.length, 1, samplesPerSecond * hooks.length)],
   });
   return [
@@ -71,7 +71,7 @@ export function marksFor(round: Round, family: nftables.TableFamily, tunnels?: T
   ];
 }
 
-/** Matches the transport header of a probe or of its answer. It begins `offset` bytes after the packet's own transport header. */
+/** Matches a probe's or reply's transport header, `offset` bytes past the outer transport header. */
 function transportMatches(
   { protocol, size }: Round,
   { address, tag }: Round["probes"][number],
@@ -85,7 +85,7 @@ function transportMatches(
     ];
   const hasPort = match(bytesAt(offset + (way === "there" ? 0 : 2), 2), "==", tag);
   if (protocol === "udp") return [hasPort];
-  // Of a whole connection, only the first packet counts, or the large one that follows the handshake.
+  // Trace one packet per connection: the SYN, or for size probes, the large packet after the handshake.
   const tcpFlags = bytesAt(offset + 13, 1);
   if (size === undefined)
     return [hasPort, match(tcpFlags, "has", way === "there" ? flags.syn : flags.syn | flags.reset)];
@@ -100,8 +100,8 @@ function bytesAt(offset: number, length: number): nftables.Term {
 }
 
 /**
- * Returns a table that marks packets and changes nothing else. A chain's name is its hook and its edge: `input start`. A table of the
- * family netdev watches the hook `ingress` of `devices`.
+ * Returns a table that only sets the trace flag. Chains are named by hook and edge, such as `input start`. A
+ * netdev table attaches to the `ingress` hook of `devices`.
  */
 export function markTable(
   { family, table }: nftables.TableName,

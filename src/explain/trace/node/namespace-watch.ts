@@ -12,23 +12,23 @@ import type { Round } from "../questions.ts";
 import { type Mark, markChain, marksFor, markTable } from "./marks.ts";
 import { sightingsOf } from "./sightings.ts";
 
-/** A container with NET_ADMIN can let the kernel trace all its packets. A watch reads no more than so many events. */
+/** Caps the events read, because a container with NET_ADMIN can enable tracing for all its packets. */
 const mostEvents = 20_000;
 
 /**
- * Marks the probes in one network namespace, and collects the kernel's events. Its tables belong to its socket, so the kernel deletes
- * them even if this process is killed.
+ * Marks probes in one network namespace and collects the kernel's trace events. The tables are owned by the
+ * netlink socket, so the kernel deletes them even if this process is killed.
  */
 export class NamespaceWatch {
   readonly #socket: NetlinkSocket;
   readonly #events: MulticastSocket;
   readonly #table: string;
-  /** The marks by the family and the handle of their rules. */
+  /** Marks, keyed by table family and rule handle. */
   readonly #marks = new Map<string, Mark>();
-  /** The rules of the chains that events have named. */
+  /** Cached rules of the chains that appear in events. */
   readonly #chains = new Map<string, readonly nftables.Rule[]>();
 
-  /** `host` is set for the host's own namespace, which has bridges and may have tunnels. Throws KernelError; then nothing is left. */
+  /** Set `host` to trace the host's bridges and tunnels too. Cleans up and throws on KernelError. */
   constructor(netns: string, round: Round, host?: { readonly tunnels: TunnelPorts | undefined }) {
     this.#table = traceTablePrefix + round.id.slice(0, 12);
     this.#socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_NETFILTER));
@@ -52,7 +52,7 @@ export class NamespaceWatch {
     }
   }
 
-  /** Returns the sightings so far. With `isVerbose`, they have all rules, and otherwise only those that decide. Throws KernelError. */
+  /** Returns the events so far, with only decisive rules unless `isVerbose`. Throws KernelError. */
   sightings(
     linkName: (index: number | undefined) => string | undefined,
     isVerbose: boolean,
@@ -85,7 +85,7 @@ export class NamespaceWatch {
         nftables.createTable(markTable(name, marks, devices), { exclusive: true }),
       );
     } catch (error) {
-      // A kernel without this family has no rules of it, and a link may have gone. The trace only sees less then.
+      // The kernel may not support this family, or a link may be gone. Continue with a less detailed trace.
       if (family !== "inet" && isKernelError(error, "EOPNOTSUPP", "EAFNOSUPPORT", "ENOENT")) return;
       throw error;
     }
@@ -124,12 +124,12 @@ export class NamespaceWatch {
       const rule = rules.find((one) => Number(one.handle) === handle);
       return rule === undefined ? "a rule that is gone now" : nftables.ruleText(rule, elementsOf);
     } catch {
-      return "a rule that weft cannot read"; // its table, chain and handle still name it
+      return "a rule that weft cannot read"; // table, chain and handle still identify it
     }
   }
 }
 
-/** Returns the links on which other rules see packets before the hook `prerouting`. */
+/** Returns the links with other `ingress` chains, which see packets before `prerouting`. */
 function filteredDevices(socket: NetlinkSocket): readonly string[] {
   const chains = nftables.listAllChains(socket).filter(({ table }) => !table.startsWith(traceTablePrefix));
   return [...new Set(chains.flatMap(({ hook }) => (hook?.hook === "ingress" ? (hook.devices ?? []) : [])))];

@@ -9,18 +9,18 @@ import { rulingsOf } from "./rulings.ts";
 import { meshProxyTarget, meshServicesAt, servicesAt, type TraceParts } from "./trace-parts.ts";
 import { hostEndOf, type PlaceToWatch, WatchedPlace } from "./watched-place.ts";
 
-/** How long a report waits for the comparison of the host with its plan, in ms. */
+/** How long a report waits for the drift check. */
 const driftMs = 400;
 
-/** This node's part in one round of probes: it watches the host, and the containers that the probes may reach. */
+/** Traces one round of probes on this node, in the host and in any container they may reach. */
 export class NodeWatch {
   readonly #parts: TraceParts;
   readonly #round: Round;
   readonly #host: WatchedPlace;
-  /** Each container with its watch, or with the reason why it has none. */
+  /** Each container with its tracer, or the error that prevented tracing it. */
   readonly #containers: readonly (readonly [PlaceToWatch, WatchedPlace | string])[];
 
-  /** Throws KernelError if the host cannot be watched. */
+  /** Throws KernelError if the host namespace can't be traced. */
   constructor(parts: TraceParts, round: Round) {
     const port = parts.node.records.fabric?.dataPort;
     const sandboxes = sandboxesOnTheWay(parts, round).map((sandbox) => placeOf(parts, sandbox));
@@ -37,7 +37,7 @@ export class NodeWatch {
     ]);
   }
 
-  /** Tells what this node has seen. Throws KernelError. */
+  /** Returns everything this node observed. Throws KernelError. */
   async report(request: ReportRequest): Promise<NodeReport> {
     const hostLinks = this.#host.links();
     const hostSightings = this.#host.sightings(hostLinks, request);
@@ -60,7 +60,7 @@ export class NodeWatch {
       ]),
     ];
     const owners = ownersOf(this.#parts, addresses, sightings);
-    const { own } = this.#parts.node.records; // a lost packet may have been on its way to this node
+    const { own } = this.#parts.node.records; // a lost packet may have been headed for this node
     const concerns = {
       addresses: [
         ...(own ? [own.vtep, own.address] : []),
@@ -93,14 +93,14 @@ export class NodeWatch {
     });
   }
 
-  /** Deletes the tables. Never rejects. */
+  /** Deletes the trace tables. Never rejects. */
   async close(): Promise<void> {
     const watches = this.#containers.flatMap(([, watched]) => (typeof watched === "string" ? [] : watched));
     await Promise.all([this.#host, ...watches].map((watched) => watched.close()));
   }
 }
 
-/** A container may end at any time, and its trace has to go on. */
+/** Returns errors as strings, so that a container exiting midway doesn't abort the trace. */
 function orReason<T>(work: () => T): T | string {
   try {
     return work();
@@ -114,7 +114,7 @@ function unseenPlace({ container, endpoints }: PlaceToWatch, failure: string): P
   return { container, endpoints, failure, ...nothing, usesLegacyIptables: false, isConntrackFull: false };
 }
 
-/** Returns the source and the containers that may get a probe, the most likely ones first. */
+/** Returns the source container and those that may receive a probe, most likely first. */
 function sandboxesOnTheWay(parts: TraceParts, round: Round): readonly Sandbox[] {
   const { controller, facts, node } = parts;
   const addresses = round.probes.map(({ address }) => address);
@@ -135,7 +135,7 @@ function sandboxesOnTheWay(parts: TraceParts, round: Round): readonly Sandbox[] 
       endpointsOf(sandbox).some(
         ({ join }) => join?.backend !== undefined && services.includes(join.backend.service),
       ),
-    // Docker publishes its containers' ports itself, so any of them may have the port.
+    // Docker publishes ports without telling weft, so any Docker container could own this port.
     (sandbox) => isToHost && sandbox.info().handover === true,
   ];
   const sandboxes = controller.sandboxes().filter((sandbox) => !sandbox.info().hostNetns);
@@ -157,7 +157,7 @@ function placeOf({ controller }: TraceParts, sandbox: Sandbox): PlaceToWatch {
   return { container: sandbox.containerId, netns: sandbox.key, endpoints: endpoints.slice(0, most.items) };
 }
 
-/** Returns what this node's records say about the addresses of some packets, and about the MAC addresses of their frames. */
+/** Looks up the owners of the traced packets' IP and MAC addresses in this node's records. */
 function ownersOf(
   { controller, node }: TraceParts,
   addresses: readonly IpAddress[],
@@ -188,7 +188,7 @@ function ownersOf(
     .slice(0, 2 * most.items);
 }
 
-/** The proxy of a port of the mesh connects to the same port of its own host; see cnm/balancing/mesh.ts. */
+/** The proxy for a routing mesh port connects to the same port locally; see cnm/balancing/mesh.ts. */
 function proxyTargetOf(parts: TraceParts, round: Round): NodeReport["proxyTarget"] {
   const { protocol, port, probes } = round;
   if (port === undefined) return undefined;

@@ -1,4 +1,5 @@
-// Sends probes by ordinary sockets in the source's namespace. So they meet the same routes and rules as the source's own packets.
+// Probes use ordinary sockets in the source's namespace, so they hit the same routes and rules as real
+// traffic.
 
 import {
   type Clock,
@@ -21,24 +22,24 @@ import {
 import type { Outcome } from "../evidence.ts";
 import type { Aim, Probe, Round, Sender } from "../questions.ts";
 
-/** How long a probe waits for its answer, in ms. TCP sends it again after a second, and so does the trace for UDP and ICMP. */
+/** Reply timeout. Allows for one retransmission after 1 s, by the kernel for TCP or by us otherwise. */
 const answerMs = 1900;
 const againAfterMs = 1000;
-/** How long a new connection is watched for its end, and how often a socket is looked at, in ms. */
+/** How long to wait to see if the server closes a new connection, and the socket poll interval. */
 const closeMs = 20;
 const everyMs = 4;
 
-/** The socket's family, the bytes of the IP header, and the numbers of ICMP (RFC 792) or ICMPv6 (RFC 4443 §4). */
+/** Per-family socket domain, IP header size and ICMP constants (RFC 792, RFC 4443 §4). */
 const families = {
   4: { domain: sys.AF_INET, any: parseAddress("0.0.0.0"), ipBytes: 20, icmp: 1, request: 8, reply: 0 },
   6: { domain: sys.AF_INET6, any: parseAddress("::"), ipBytes: 40, icmp: 58, request: 128, reply: 129 },
 } as const;
-/** The bytes of the header of TCP with timestamps, and of UDP or an echo. */
+/** Header sizes for TCP with timestamps, and for UDP or an ICMP echo. */
 const headerBytes = { tcp: 32, datagram: 8 } as const;
-/** Above the ports that Linux chooses by default, and above that of weft's resolver. */
+/** Fallback ports, above both Linux's default ephemeral range and weft's resolver port. */
 const sparePorts = { from: 61_100, count: 4400 } as const;
 
-/** Gives each target a tag. The kernel chooses the ports, so that a firewall treats the probes like the source's own connections. */
+/** Assigns each probe a tag. Uses ephemeral ports, so that firewalls treat it like real traffic. */
 export function freeTags(
   netns: string,
   sender: Sender,
@@ -55,7 +56,7 @@ export function freeTags(
     sockets.push(fd);
     if (errnoOf(() => sys.bind(fd, socketAddress(families[familyOf(address)].any, 0), "probe")) === undefined)
       return sys.getsockname(fd).readUInt16BE(2);
-    // Each port is in use. Connections to different targets can share one, so only a connection tells whether the source can go on.
+    // No port is free to bind. Ports can be shared across destinations, so connect to confirm exhaustion.
     const errno =
       at === 0
         ? errnoOf(() => sys.connectNow(fd, socketAddress(address, sender.port ?? 0), address))
@@ -71,7 +72,7 @@ export function freeTags(
   }
 }
 
-/** Sends one probe and waits for its answer. Throws KernelError only if the namespace has no such socket. */
+/** Sends a probe and waits for the reply. Throws KernelError only if socket setup fails. */
 export async function sendProbe(netns: string, round: Round, probe: Probe, clock: Clock): Promise<Outcome> {
   const { address, tag } = probe;
   const fd = open(netns, round, address);
@@ -89,7 +90,7 @@ export async function sendProbe(netns: string, round: Round, probe: Probe, clock
   }
 }
 
-/** An error that the kernel has stored in a socket. Its message is the errno's name. */
+/** A pending socket error. The message is the errno name. */
 class SocketError extends Error {}
 
 async function connection(
@@ -118,11 +119,11 @@ async function connection(
   if (state === "closed" || (size === undefined && (await until(hasEnded, closeMs)))) return "closed";
   const isAcknowledged = () => segmentsOf(fd).unacknowledged === 0;
   if (size === undefined) {
-    // A firewall may pass only the handshake. The end of the stream is a later packet that no server can misread.
+    // A firewall may allow only the handshake. Test for that with a FIN, which no server can misinterpret.
     if (errnoOf(() => sys.shutdown(fd, sys.SHUT_WR)) !== undefined) return "closed";
     return (await until(isAcknowledged)) ? "answered" : "stalled";
   }
-  // More than one segment would travel as one large packet, which veths and bridges pass whatever their MTU is.
+  // Send at most one MSS. More would travel as a GSO packet, which veths and bridges pass regardless of MTU.
   const bytes = Math.min(
     size - families[familyOf(address)].ipBytes - headerBytes.tcp,
     segmentsOf(fd).mostBytes,
@@ -136,7 +137,7 @@ async function datagram(fd: number, round: Round, probe: Probe, clock: Clock): P
   const message = messageOf(round, probe);
   const { domain, reply } = families[familyOf(probe.address)];
   const received = Buffer.alloc(128);
-  // A router's word that the packet is too large is no failure: the kernel splits the next one.
+  // EMSGSIZE from path MTU discovery isn't a failure: the kernel fragments the next packet.
   const unlessTooLarge = <T>(call: () => T) => {
     try {
       return call();
@@ -148,7 +149,7 @@ async function datagram(fd: number, round: Round, probe: Probe, clock: Clock): P
   const isAnswered = () => {
     for (let count = 0; count < 1000; count++) {
       if (unlessTooLarge(() => sys.recvNow(fd, received, "probe")) === undefined) return false;
-      // A raw socket gets all ICMP from the target, and with IPv4 also the IP header (raw(7)).
+      // A raw socket receives all ICMP from the target, including the IP header for IPv4 (raw(7)).
       const echo = received.subarray(domain === sys.AF_INET ? ((received[0] ?? 0) & 0xf) * 4 : 0);
       if (round.protocol === "udp" || (echo[0] === reply && echo.readUInt16BE(4) === probe.tag)) return true;
     }
@@ -167,7 +168,7 @@ function messageOf({ protocol, port, size = 0 }: Round, { address, tag }: Probe)
   const padding = Buffer.alloc(Math.max(0, size - ipBytes - headerBytes.datagram - words.length), "\n");
   if (protocol === "udp") return Buffer.concat([words, padding]);
   const echo = Buffer.concat([Buffer.of(request, 0, 0, 0, tag >> 8, tag & 0xff, 0, 1), words, padding]);
-  echo.writeUInt16BE(internetChecksum(echo), 2); // the kernel writes that of ICMPv6
+  echo.writeUInt16BE(internetChecksum(echo), 2); // the kernel does this for ICMPv6
   return echo;
 }
 

@@ -1,4 +1,4 @@
-// The kernel says that a policy has dropped a probe. The records say which policy, and which rule would allow it.
+// The kernel trace only shows that a policy dropped a probe. This finds which one, and a rule to allow it.
 
 import { longestMessage } from "../../../cluster/index.ts";
 import {
@@ -21,7 +21,7 @@ import { type Denial, isJudged, type ProbeRuling, type Sighting } from "../evide
 import type { Round, Sender } from "../questions.ts";
 import type { TraceParts } from "./trace-parts.ts";
 
-/** Returns what this host's policies say about each probe that has passed its rules. `sightings` are those of the host. */
+/** Returns this host's policy decision for each probe. `sightings` are the host's trace events. */
 export function rulingsOf(
   { controller }: Pick<TraceParts, "controller">,
   round: Pick<Round, "protocol" | "probes">,
@@ -41,7 +41,7 @@ export function rulingsOf(
       isForwarded: seen.hook === "forward",
     });
     const { client, server, verdict, decision } = judgement;
-    // Both hosts judge both ends. Each tells of its own container, so that a trace names a rule once.
+    // Both hosts evaluate both ends. Each reports only its local container, to avoid listing a rule twice.
     const passed = directions.flatMap((direction) => {
       const end = direction === "egress" ? client : server;
       const text =
@@ -59,7 +59,7 @@ export function rulingsOf(
   });
 }
 
-/** Returns why a sandbox may not look up a name of the outside. Undefined if it may. */
+/** Returns why policy blocks a container from resolving an external name, or undefined if allowed. */
 export function nameDenial(
   { controller }: Pick<TraceParts, "controller">,
   sandbox: Sandbox,
@@ -76,7 +76,7 @@ export function nameDenial(
   return judgement && denialOf(controller.policies, { ...judgement, port: port ?? 0 }, protocol);
 }
 
-/** A rule in a policy that selects more containers would open more. */
+/** Ranks a policy by selector specificity, so that suggested rules open as little as possible. */
 function narrowness({ select: { container, service, stack, labels = {} } }: Policy): number {
   return (container ?? service) !== undefined
     ? Number.MAX_SAFE_INTEGER
@@ -114,7 +114,7 @@ function denialOf(
   };
 }
 
-/** Returns the narrowest peer by which the policies of `own` can name another end. */
+/** Returns the most specific peer selector that a policy on `own` can use to match `end`. */
 function peerFor(end: JudgedEnd, own: JudgedEnd): Peer {
   if (end.kind === "external" && end.names[0] !== undefined) return { dns: end.names[0] };
   if (

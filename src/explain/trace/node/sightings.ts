@@ -10,18 +10,18 @@ import type { nftables } from "../../../kernel/netlink/index.ts";
 import { most, type RuleMatch, type Sighting } from "../evidence.ts";
 import { type Mark, markChain } from "./marks.ts";
 
-/** What {@link sightingsOf} needs to know about a namespace. */
+/** Per-namespace lookups that {@link sightingsOf} uses to decode kernel events. */
 export interface Legend {
-  /** The name of the trace's tables. */
+  /** Name of the trace tables. */
   readonly table: string;
-  /** Returns the mark of a rule of these tables. */
+  /** Returns the mark for a rule in the trace tables. */
   readonly markOf: (event: nftables.TraceEvent) => Omit<Mark, "clauses"> | undefined;
-  /** Returns what to tell of another table's event. Undefined leaves it out. */
+  /** Describes an event from any other table, or returns undefined to omit it. */
   readonly matchOf: (event: nftables.TraceEvent) => RuleMatch | undefined;
   readonly linkName: (index: number | undefined) => string | undefined;
 }
 
-/** What is known of a packet while its events come. */
+/** Per-packet state accumulated across kernel events. */
 interface Packet {
   headers?: nftables.TracedHeaders | undefined;
   mark?: Omit<Mark, "clauses"> | undefined;
@@ -31,8 +31,8 @@ interface Packet {
 const levels: Partial<Record<nftables.TableFamily, Sighting["level"]>> = { netdev: "link", bridge: "bridge" };
 
 /**
- * Turns the kernel's events in one namespace into sightings, in their order. A packet that is sent again adds no sighting, and its
- * rules replace those of the first copy. Events about packets that others have marked do not count.
+ * Converts a namespace's raw nftables events to trace events, in order. Retransmissions are deduplicated,
+ * keeping the latest copy's rule matches. Packets traced by anyone else are ignored.
  */
 export function sightingsOf(events: Iterable<nftables.TraceEvent>, legend: Legend): readonly Sighting[] {
   const packets = new Map<number, Packet>();
@@ -62,8 +62,8 @@ function sightingAt(
   { headers, mark, last }: Packet,
   legend: Legend,
 ): Sighting | undefined {
-  const [hook, edge] = chain.split(" ") as [Sighting["hook"], Sighting["edge"]]; // markTable() has named the chain
-  // NAT may change the port by which the rules find a packet. The packet is traced to the end of that hook anyway.
+  const [hook, edge] = chain.split(" ") as [Sighting["hook"], Sighting["edge"]]; // named by markTable()
+  // NAT can rewrite the port that identifies a probe, so carry its mark over to the end of the hook.
   const known = mark ?? (edge === "end" && last?.hook === hook ? last : undefined);
   if (known === undefined || headers === undefined) return undefined;
   const { probe, way, layer } = known;
@@ -81,7 +81,7 @@ function sightingAt(
   });
 }
 
-/** Reads the headers of IPv4 (RFC 791 §3.1), IPv6 (RFC 8200 §3), TCP, UDP and VXLAN (RFC 7348 §5). */
+/** Parses IPv4 (RFC 791 §3.1), IPv6 (RFC 8200 §3), TCP, UDP and VXLAN (RFC 7348 §5) headers. */
 function packetFields(network: Buffer, transport: Buffer, layer: Sighting["layer"]) {
   const version = (network[0] ?? 0) >> 4;
   const nobody = parseAddress("0.0.0.0");
@@ -96,7 +96,7 @@ function packetFields(network: Buffer, transport: Buffer, layer: Sighting["layer
   return {
     source: addressFromBytes(network.subarray(at, at + bytes)),
     destination: addressFromBytes(network.subarray(at + bytes, at + 2 * bytes)),
-    // A tunnel's source port is a hash, which changes when TCP sends a packet again.
+    // Omit the tunnel's source port: it is a flow hash that changes on TCP retransmission.
     sourcePort: hasPorts && layer === "inner" ? transport.readUInt16BE(0) : undefined,
     destinationPort: hasPorts ? transport.readUInt16BE(2) : undefined,
     vni: layer === "tunnel" && transport.length >= 15 ? transport.readUIntBE(12, 3) : undefined,

@@ -16,7 +16,6 @@ import {
 import type { HostFacts } from "../../../facts/index.ts";
 import type { Sender } from "../questions.ts";
 
-/** The parts of a daemon that a trace uses. */
 export interface TraceParts {
   readonly node: ClusterNode;
   readonly controller: Controller;
@@ -27,7 +26,7 @@ export interface TraceParts {
   readonly random: Random;
 }
 
-/** Returns the services that have one of these addresses as a VIP, and then those that have the sender's port in the routing mesh. */
+/** Returns the services with a VIP in `addresses`, or else those publishing the port on the mesh. */
 export function servicesAt(
   { controller }: Pick<TraceParts, "controller">,
   sender: Sender,
@@ -38,7 +37,7 @@ export function servicesAt(
   return withVip.length > 0 ? withVip : meshServicesAt({ controller }, sender, addresses);
 }
 
-/** Returns the services that may have the sender's port at one of these addresses of some node. This host's own port is certain. */
+/** Returns the services that may publish the probed port at `addresses`, preferring local matches. */
 export function meshServicesAt(
   { controller }: Pick<TraceParts, "controller">,
   sender: Sender,
@@ -53,7 +52,7 @@ export function meshServicesAt(
   );
 }
 
-/** Returns the address of this host to which the mesh's proxy connects for a client of `address`; see cnm/balancing/mesh.ts. */
+/** Returns the local address the mesh proxy dials for `address`; see cnm/balancing/mesh.ts. */
 export function meshProxyTarget(
   { controller }: Pick<TraceParts, "controller">,
   sender: Sender,
@@ -70,14 +69,14 @@ function hasNumber({ protocol, hostPort }: OpenMeshPort, sender: Sender): boolea
   return protocol === sender.protocol && hostPort === sender.port;
 }
 
-/** Whether a port with one address is open at one of `addresses`, for clients or for the proxy. */
+/** Whether a port bound to a specific address matches `addresses`, directly or via the proxy. */
 function isOpenAt(port: OpenMeshPort, sender: Sender, addresses: readonly IpAddress[]): boolean {
   const { hostAddress } = port;
   if (hostAddress === undefined || !hasNumber(port, sender)) return false;
   return addresses.includes(hostAddress) || addresses.includes(addressForProxy(hostAddress));
 }
 
-/** Returns the path of the namespace from which the probes are sent. Throws SANDBOX_NOT_FOUND. */
+/** Returns the path of the namespace that probes are sent from. Throws SANDBOX_NOT_FOUND. */
 export function netnsOf({ controller, hostNetns }: TraceParts, { container }: Sender): string {
   return container === undefined ? hostNetns : controller.sandbox(container).key;
 }

@@ -7,12 +7,12 @@ import type { ReportRequest, Round } from "../questions.ts";
 import { readProcFiles, watchCounters } from "./counters.ts";
 import { NamespaceWatch } from "./namespace-watch.ts";
 
-/** A namespace that a probe may pass. */
+/** A network namespace that a probe may pass through. */
 export interface PlaceToWatch extends Pick<Place, "container" | "endpoints"> {
   readonly netns: string;
 }
 
-/** What a host has to tell of beside its own sightings: the links and the networks of its containers, and remote MAC addresses. */
+/** Addresses, links, networks and remote MACs to report on, beyond those seen in trace events. */
 export interface Concerns {
   readonly addresses: readonly IpAddress[];
   readonly links: readonly string[];
@@ -20,10 +20,10 @@ export interface Concerns {
   readonly macs: readonly string[];
 }
 
-/** A neighbour in one of these states has not answered: NUD_INCOMPLETE and NUD_FAILED. */
+/** Neighbor states that mean resolution hasn't succeeded: NUD_INCOMPLETE and NUD_FAILED. */
 const unanswered = 0x01 | 0x20;
 
-/** One namespace from the start of a trace to its report. All methods throw KernelError. */
+/** Collects a namespace's trace events and network state. All methods throw KernelError. */
 export class WatchedPlace {
   readonly #place: PlaceToWatch;
   readonly #round: Round;
@@ -52,7 +52,7 @@ export class WatchedPlace {
     return rtnetlink.listLinks(this.#socket);
   }
 
-  /** Returns the sightings of some probes, and the samples that tell something. */
+  /** Returns the trace events for the requested probes, plus any relevant sampled packets. */
   sightings(links: readonly rtnetlink.Link[], { probes, isVerbose }: ReportRequest): readonly Sighting[] {
     const isTelling = ({ probe, layer, hook, rules }: Sighting) =>
       probe === undefined
@@ -64,7 +64,7 @@ export class WatchedPlace {
       .slice(0, most.sightings);
   }
 
-  /** Returns how the namespace is now, as far as it concerns the probes. */
+  /** Returns a snapshot of the namespace state that is relevant to the probes. */
   describe(
     sightings: readonly Sighting[],
     links: readonly rtnetlink.Link[],
@@ -173,7 +173,7 @@ export class WatchedPlace {
       });
   }
 
-  /** The kernel's own qdiscs drop only when a link is overloaded, and then not each copy of a probe. */
+  /** Ignores default qdiscs, which drop only under overload and wouldn't drop every retry. */
   #busyQdisc(qdiscs: readonly rtnetlink.Qdisc[], { index }: rtnetlink.Link): Link["qdisc"] {
     return qdiscs
       .filter(({ link, handle }) => link === index && handle !== 0)
@@ -220,7 +220,7 @@ export class WatchedPlace {
   }
 }
 
-/** Returns the name of the other end of a container's veth, if it is on the host. */
+/** Returns the name of a container veth's peer, if the peer is in the host namespace. */
 export function hostEndOf(link: rtnetlink.Link, hostLinks: readonly rtnetlink.Link[]): string | undefined {
   if (link.kind?.kind !== "veth" || link.lowerNetnsId === undefined) return undefined;
   return hostLinks.find(({ index, lower }) => index === link.lower && lower === link.index)?.name;

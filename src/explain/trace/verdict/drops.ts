@@ -25,13 +25,13 @@ import {
   type Step,
 } from "./scene.ts";
 
-/** Returns the rule that has ended a packet's way after a sighting. */
+/** Returns the rule that dropped or queued the packet after this trace event, if any. */
 export function dropAfter({ rules }: Sighting): RuleMatch | undefined {
   const last = rules.at(-1);
   return last?.verdict === "drop" || last?.verdict === "queue" ? last : undefined;
 }
 
-/** Explains why a rule has dropped the packet of `step`. `there` is the probe's path. */
+/** Explains why `rule` dropped the packet at `step`. `there` is the forward path. */
 export function whyDropped(scene: Scene, there: readonly Step[], step: Step, rule: RuleMatch): Failure {
   if (!isOwnRule(rule)) return byFirewall(scene, step.place, step, rule);
   if (rule.table.endsWith(` ${policyTableName}`)) return byPolicy(scene, there, step, rule);
@@ -66,7 +66,7 @@ function byPolicy(scene: Scene, there: readonly Step[], step: Step, rule: RuleMa
   };
 }
 
-/** Blames a rule that weft has not written. */
+/** Attributes a drop to a firewall rule that weft didn't create. */
 export function byFirewall(scene: Scene, place: SeenPlace, packet: Sighting, rule: RuleMatch): Failure {
   const [from, to] = [packet.source, packet.destination].map((address) => nameAt(scene, place, address));
   const detail = `by ${isOwnRule(rule) ? "a user's rule" : "another firewall"}: ${ruleLine(rule)}`;
@@ -111,7 +111,7 @@ export function byFirewall(scene: Scene, place: SeenPlace, packet: Sighting, rul
 
 const balancerTables = [serviceTableName, boundTableName, exposedTableName];
 
-/** Returns undefined for a rule that a user has put into weft's table. */
+/** Explains a drop in one of weft's tables. Returns undefined if a user added the rule. */
 function byOwnRule(scene: Scene, there: readonly Step[], step: Step, rule: RuleMatch): Failure | undefined {
   const { place } = step;
   const { chain } = rule;
@@ -191,7 +191,7 @@ export function missingIpsec(scene: Scene, { place, source, destination, hook }:
   };
 }
 
-/** Says so if the source has sent from an address that weft has not given it. */
+/** Reports a failure if the source sent from an address that weft didn't assign to it. */
 export function foreignSource({ source }: Scene, there: readonly Step[]): Failure | undefined {
   const sent = there.findLast(({ place }) => place === source);
   const endpoint = source?.endpoints.find(

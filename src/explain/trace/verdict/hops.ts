@@ -17,7 +17,7 @@ import {
 
 type Words = readonly [step: TraceHop["Step"], text: string];
 
-/** Returns the hops that a user wants to see of a path. With `isVerbose`, each has the rules that have matched before it. */
+/** Condenses a path into user-facing hops. With `isVerbose`, each lists the rules matched before it. */
 export function hopsOf(scene: Scene, steps: readonly Step[], isVerbose: boolean): readonly TraceHop[] {
   let rules: readonly string[] = [];
   return steps.flatMap((step, at) => {
@@ -38,7 +38,7 @@ export function placeOf({ place, way }: Step): Pick<TraceHop, "Node" | "Namespac
   return { Node: place.node.name, Namespace: place.name, Direction: way === "there" ? "forward" : "return" };
 }
 
-/** Names a rule so that a user finds it: `ip filter INPUT, handle 12: udp dport 4789 drop`. */
+/** Formats a rule with its location: `ip filter INPUT, handle 12: udp dport 4789 drop`. */
 export function ruleLine({ table, chain, handle, text }: RuleMatch): string {
   return `${table} ${chain}${handle === undefined ? "" : `, handle ${handle}`}: ${text}`;
 }
@@ -80,7 +80,7 @@ function wordsFor(
       ],
     ];
   if (level !== "bridge" || !(isExit(step) || hook === "input")) return translations;
-  // A bridge that does not know a MAC address sends the frame to all its ports.
+  // A bridge floods frames for an unknown MAC address to all of its ports.
   const isFlooded = (others: readonly Step[]) =>
     others.some((one) => one.level === "bridge" && isExit(one) && one.place === place);
   const rest = after.slice(
@@ -99,7 +99,7 @@ function wordsFor(
   return [["bridge", `${network === undefined ? "" : `network ${network}: `}${from} -> ${to}`]];
 }
 
-/** Names the rules that let the probe pass, where the host's policies have first seen it. */
+/** Lists the policy rules that allowed the probe, at the first step where the host evaluated it. */
 function policyWords({ probe }: Scene, step: Step, before: readonly Step[]): readonly Words[] {
   const { place } = step;
   if (place.container !== "" || !isJudged(step) || before.some((one) => one.place === place && isJudged(one)))
@@ -110,7 +110,7 @@ function policyWords({ probe }: Scene, step: Step, before: readonly Step[]): rea
   ]);
 }
 
-/** Returns the changes of addresses between two steps in one place. An answer takes them back. */
+/** Describes the NAT between two steps in one namespace. Replies get the reverse translation. */
 function translationsOf(scene: Scene, from: Step, to: Step): readonly Words[] {
   const { place, way } = to;
   const rule = from.rules.findLast((one) => !isOwnRule(one) && /nat|masq|redir/i.test(one.text));

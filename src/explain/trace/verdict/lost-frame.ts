@@ -1,4 +1,4 @@
-// Explains why a packet that has left a hook never came to the next one. Only what lies between the two may get the blame.
+// Explains why a packet left one hook but never reached the next, blaming only what lies between them.
 
 import type { IpAddress } from "../../../core/index.ts";
 import type { Link } from "../evidence.ts";
@@ -23,7 +23,7 @@ import {
 } from "./scene.ts";
 import { beyondHost } from "./wire.ts";
 
-/** Explains why the last of `steps` is the last. It has left a link, or it is in a bridge. Returns undefined if nothing shows why. */
+/** Explains why a packet vanished on a link or bridge after its last step. Undefined if unknown. */
 export function whyLost(scene: Scene, steps: readonly Step[]): Failure | undefined {
   const last = steps.at(-1);
   if (last === undefined) return undefined;
@@ -58,13 +58,13 @@ export function whyLost(scene: Scene, steps: readonly Step[]): Failure | undefin
   );
 }
 
-/** A link on a frame's way. */
+/** A link on a frame's path, with its namespace. */
 interface Passage {
   readonly place: SeenPlace;
   readonly link: Link;
 }
 
-/** Returns the links between the last sighting and the place at which the next one should have been. */
+/** Returns the links between the last trace event and where the next one was expected. */
 function linksAhead({ last, receiver, remote, nextHop, isUnresolved }: Frame): readonly Passage[] {
   const { place } = last;
   const host = hostOf(place);
@@ -100,7 +100,7 @@ function linksAhead({ last, receiver, remote, nextHop, isUnresolved }: Frame): r
   ];
 }
 
-/** Returns the interface that has an address, or that should have it. */
+/** Returns the interface that has `address`, or is supposed to. */
 function interfaceOf({ links, endpoints }: SeenPlace, address: IpAddress): Link | undefined {
   const { mac } = endpoints.find(({ addresses }) => addresses.includes(address)) ?? {};
   return (
@@ -180,7 +180,7 @@ export function missingAddress(place: SeenPlace, address: IpAddress): Failure {
   };
 }
 
-/** The rest of the evidence is about the usual route, so it says nothing about a packet that has taken another. */
+/** Detects a packet that policy routing diverted, since other evidence covers only the usual route. */
 function divertedTunnel({ sender }: Frame): Failure | undefined {
   const { place, layer, out, destination } = sender;
   const usual = routeOf(place, destination)?.link;
@@ -208,7 +208,7 @@ function staleMac(
   };
 }
 
-/** An overlay network learns nothing from packets. Its bridge and its tunnel each need an entry for an endpoint on another node. */
+/** Overlays don't learn MACs, so a remote endpoint needs an entry on both the bridge and the tunnel. */
 function missingEntry({ last, remote, receiver, nextHop, isUnresolved }: Frame): Failure | undefined {
   const host = hostOf(last.place);
   if (host === undefined || last.layer !== "inner" || (last.level === "ip" && !isUnresolved))
@@ -268,7 +268,8 @@ function isolatedPorts(links: readonly Passage[], { last }: Frame): Failure | un
 }
 
 function tooLarge({ isLarge }: Scene, { last }: Frame, links: readonly Passage[]): Failure | undefined {
-  // The sender splits a packet that is too large for its own link. A bridge takes the MTU of its narrowest port.
+  // Skip the sender's link, where the packet would be fragmented. Prefer ports, as a bridge inherits their
+  // lowest MTU.
   const narrow = links
     .filter(({ place, link }) => link.mtu < last.length && !(place === last.place && last.level === "ip"))
     .toSorted((a, b) => Number(a.link.bridge === undefined) - Number(b.link.bridge === undefined))
@@ -282,7 +283,7 @@ function tooLarge({ isLarge }: Scene, { last }: Frame, links: readonly Passage[]
   };
 }
 
-/** The probes and their copies are fewer. A higher count may not include any of them. */
+/** Upper bound on probes plus retries. A higher drop count may consist entirely of other traffic. */
 const mostOwnPackets = 20;
 
 function busyQdisc({ last, isUnresolved }: Frame, links: readonly Passage[]): Failure | undefined {

@@ -2,14 +2,14 @@ import type { TraceHop } from "../../../api/index.ts";
 import type { Aim } from "../questions.ts";
 import type { Failure } from "./scene.ts";
 
-/** A container or a service that has the name which the source does not find. */
+/** A container or service that owns a name the source failed to resolve. */
 export interface Namesake {
-  /** `container db on node2`, or `service db`. */
+  /** Display text, such as `container db on node2` or `service db`. */
   readonly text: string;
   readonly networks: readonly { readonly name: string; readonly isReachable: boolean }[];
 }
 
-/** The source of a trace, as its verdict names it. */
+/** The trace source, as described in the verdict. */
 export interface Asker {
   readonly name: string;
   readonly node: string;
@@ -17,7 +17,7 @@ export interface Asker {
   readonly isTask: boolean;
 }
 
-/** Returns the hop in which the source has looked up a name. An address has none. */
+/** Returns the name resolution hop, or nothing if the target is an IP address. */
 export function nameHops({ name, node }: Asker, to: string, { lookup, service }: Aim): readonly TraceHop[] {
   const { result, addresses, asked } = lookup;
   const hop = { Node: node, Namespace: name, Direction: "forward", Rules: [] as string[] } as const;
@@ -29,7 +29,7 @@ export function nameHops({ name, node }: Asker, to: string, { lookup, service }:
   return [{ ...hop, Step: "name", Text: `${to} is ${what}${addresses.join(", ")}${by}` }];
 }
 
-/** Explains why a name has no address for the source. */
+/** Explains why the source couldn't resolve a name. */
 export function whyUnknown(
   asker: Asker,
   to: string,
@@ -63,7 +63,7 @@ export function whyUnknown(
           advice: `\`weft trace ${name} ${asked[0]?.includes(":") ? `[${asked[0]}]` : asked[0]}:53/udp\` says why.`,
         };
   if (namesake !== undefined) return notShared(asker, to, networks, namesake, upstream !== undefined);
-  // A name without a dot is hardly one of the outside.
+  // A single-label name is unlikely to be external.
   if (denial !== undefined && to.includes("."))
     return {
       cause: "policy",
@@ -87,7 +87,7 @@ export function whyUnknown(
   };
 }
 
-/** The containers on these networks do not find each other by name. */
+/** Networks that have no DNS service discovery. */
 const withoutNames = ["bridge", "ingress"];
 
 function notShared(

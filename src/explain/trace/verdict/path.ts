@@ -1,9 +1,10 @@
-// The kernel's events have no time, and a packet gets a new id at each link. So the path is put together from what can follow what.
+// Kernel trace events have no timestamps and packet IDs change at each link, so the path is reconstructed
+// from which events can follow each other.
 
 import type { Sighting } from "../evidence.ts";
 import { destinationText, hostOf, type Scene, type SeenPlace, type Step, sourceText } from "./scene.ts";
 
-/** Returns the steps of the probe, or of its answer, as far as they were seen. */
+/** Returns the observed steps of the probe's forward or return path. */
 export function pathOf(scene: Scene, way: Sighting["way"]): readonly Step[] {
   const unused = new Map(
     scene.places.map((place) => [
@@ -21,12 +22,12 @@ export function pathOf(scene: Scene, way: Sighting["way"]): readonly Step[] {
   return steps;
 }
 
-/** Whether a packet is about to enter a link. */
+/** Whether the packet is about to be transmitted on a link. */
 export function isExit({ hook, edge }: Sighting): boolean {
   return hook === "postrouting" && edge === "end";
 }
 
-/** Whether a packet has passed all hooks of its receiver, so that the kernel looks for a socket next. */
+/** Whether the packet has passed all of the receiver's hooks and is ready for socket delivery. */
 export function hasArrived({ hook, edge, level, layer }: Sighting): boolean {
   return hook === "input" && edge === "end" && level === "ip" && layer === "inner";
 }
@@ -37,7 +38,7 @@ type Found = { readonly place: SeenPlace; readonly sighting: Sighting } | undefi
 function firstOf({ source, address, places }: Scene, way: Sighting["way"], unused: Unused): Found {
   if (source === undefined) return undefined;
   if (way === "there") return find([source], unused, (one) => isStart(one) && one.destination === address);
-  // An answer from a place that was not watched is first seen where it enters a host.
+  // A reply from an untraced namespace first appears where it enters a host.
   const hosts = places.filter(({ container }) => container === "").reverse();
   return find(places, unused, isStart) ?? find([...hosts, source], unused, isEntry);
 }
@@ -55,7 +56,7 @@ function nextOf({ places }: Scene, steps: readonly Step[], unused: Unused): Foun
   };
   const here = find([place], unused, continues);
   if (!isExit(last) || (here !== undefined && !isEntry(here.sighting))) return here;
-  // A container's packet comes to its host first, and a host's packet to its containers or to another host.
+  // From a container, the next stop is its host. From a host, it is a local container or another host.
   const hosts = places.filter((other) => other.container === "" && other !== place);
   const nearestFirst =
     place.container === "" ? [...place.node.places.slice(1), ...hosts] : [hostOf(place) ?? place];
@@ -66,7 +67,7 @@ function nextOf({ places }: Scene, steps: readonly Step[], unused: Unused): Foun
       unused,
       (next) => entry(next) && isSame(last, next),
     ) ??
-    // A router between two hosts may translate the addresses.
+    // A router between the two hosts may have applied NAT.
     find(
       place.container === "" ? hosts : [],
       unused,
@@ -95,7 +96,7 @@ function isSame(one: Sighting, other: Sighting): boolean {
   return sourceText(one) === sourceText(other) && destinationText(one) === destinationText(other);
 }
 
-/** NAT happens within a hook. Elsewhere, other addresses mean another connection that has the probe's port. */
+/** NAT happens only within a hook. An address change elsewhere is another flow on the same port. */
 function isTranslated(one: Sighting, next: Sighting): boolean {
   return one.edge === "start" && next.edge === "end" && one.hook === next.hook && one.level === next.level;
 }

@@ -3,19 +3,19 @@ import type { Id, IpAddress } from "../../../core/index.ts";
 import { formatSocketAddress } from "../../../ports/index.ts";
 import type { Link, NodeReport, Outcome, Owner, Place, Sighting } from "../evidence.ts";
 
-/** All that is known about one probe. It is plain data, so tests can record it. */
+/** Everything collected about one probe. Plain data, so that tests can record it. */
 export interface Evidence {
   readonly protocol: ProbeProtocol;
   readonly address: IpAddress;
   readonly port?: number | undefined;
-  /** The number of the probe in the sightings. */
+  /** The probe's index, as used in trace events. */
   readonly probe: number;
   readonly outcome: Outcome;
-  /** Set for a large probe, which is sent only after a small one was answered. */
+  /** Set for a large probe, which is sent only after a small one succeeds. */
   readonly isLarge: boolean;
-  /** The container that has sent the probe, on the first of `nodes`. Empty for the host. */
+  /** The container that sent the probe, on the first of `nodes`. Empty for the host. */
   readonly container: string;
-  /** Each node that was asked, with its report, or with the reason why there is none. */
+  /** Each queried node, with either its report or the error. */
   readonly nodes: readonly {
     readonly id: Id;
     readonly name: string;
@@ -26,52 +26,52 @@ export interface Evidence {
   }[];
 }
 
-/** A node that has reported. */
+/** A node that returned a trace report. */
 export interface SeenNode extends Omit<NodeReport, "places"> {
   readonly id: Id;
   readonly name: string;
   readonly places: readonly SeenPlace[];
 }
 
-/** A place with its node, and with the name that users know: the container's, or the node's. */
+/** A namespace report, with its node and its display name (the container or node name). */
 export interface SeenPlace extends Place {
   readonly name: string;
   readonly node: SeenNode;
 }
 
-/** A sighting on a packet's way. `isBridged` marks the hooks of IP that br_netfilter calls for a frame in a bridge. */
+/** A trace event on a packet's path. `isBridged` marks IP hooks invoked by br_netfilter. */
 export interface Step extends Sighting {
   readonly place: SeenPlace;
   readonly isBridged: boolean;
 }
 
-/** The evidence, with its places linked to their nodes. */
+/** A probe's evidence, with each namespace linked to its node. */
 export interface Scene extends Evidence {
   readonly places: readonly SeenPlace[];
-  /** Undefined if the source's node has not reported. */
+  /** Undefined if the source node didn't return a report. */
   readonly source: SeenPlace | undefined;
 }
 
-/** A frame on its way from the last place that has routed it to the next one. */
+/** A frame in transit between two IP hops. */
 export interface Frame {
   readonly last: Step;
-  /** The step in which IP has handed the packet to a link. */
+  /** The step where the IP layer handed the packet to a link. */
   readonly sender: Step;
-  /** The address of the gateway or the destination, and the watched place that has it. */
+  /** The gateway or destination address, and the traced namespace that owns it. */
   readonly nextHop: IpAddress;
   readonly receiver: SeenPlace | undefined;
   /** Set if the receiver is at the other end of a tunnel. */
   readonly remote: Owner | undefined;
-  /** Whether the sender still waits for an answer to ARP or neighbour discovery. */
+  /** Whether the sender is still waiting for an ARP or NDP reply. */
   readonly isUnresolved: boolean;
 }
 
-/** Why a probe got no answer. */
+/** Why a probe failed. */
 export interface Failure {
   readonly cause: TraceCause;
   readonly verdict: string;
   readonly advice: string;
-  /** The text of the last hop, if the last step does not say it. */
+  /** Overrides the default text of the last hop. */
   readonly detail?: string;
   /** The node that the advice says to repair. Its drift is not listed again. */
   readonly repairNode?: Id;
@@ -110,7 +110,7 @@ export function ownerOf({ node }: SeenPlace, address: IpAddress): Owner | undefi
   return node.owners.find((owner) => owner.address === address);
 }
 
-/** Returns the watched place that has an address, as seen from a node. The subnet of a bridge network may exist on other nodes too. */
+/** Returns the namespace that owns `address`. Prefers `node`, as bridge subnets repeat across nodes. */
 export function holderOf({ places }: Scene, { node }: SeenPlace, address: IpAddress): SeenPlace | undefined {
   const isOnLink = ({ links }: SeenPlace) => links.some(({ addresses }) => addresses.includes(address));
   const endpointOf = ({ endpoints }: SeenPlace) =>
@@ -122,12 +122,12 @@ export function holderOf({ places }: Scene, { node }: SeenPlace, address: IpAddr
   );
 }
 
-/** Returns the name of whoever has an address, or the address. */
+/** Returns the name of the address's owner, or the address itself if the owner is unknown. */
 export function nameAt(scene: Scene, from: SeenPlace, address: IpAddress): string {
   return holderOf(scene, from, address)?.name ?? ownerOf(from, address)?.name ?? address;
 }
 
-/** Returns the container whose interface ends in this link of a host. */
+/** Returns the container at the other end of a host-side veth. */
 export function containerAt({ node }: SeenPlace, hostEnd: string | undefined): SeenPlace | undefined {
   return node.places.find(
     ({ links }) => hostEnd !== undefined && links.some((link) => link.hostEnd === hostEnd),
@@ -142,19 +142,19 @@ export function destinationText({ destination, destinationPort }: Sighting): str
   return destinationPort === undefined ? destination : formatSocketAddress(destination, destinationPort);
 }
 
-/** Returns what a verdict calls the packet of a step. */
+/** Returns the phrase that a verdict uses for a step's packet. */
 export function packetText({ way, layer }: Sighting): string {
   const packet = way === "there" ? "the probe" : "the answer";
   return layer === "inner" ? packet : `the tunnel's packet with ${packet}`;
 }
 
-/** Returns the advice for something of weft's that another program has changed. */
+/** Returns the advice for weft-managed state that other software has modified. */
 export function repairOn({ node }: SeenPlace): Pick<Failure, "advice" | "repairNode"> {
   const advice = `Run \`weft drift --repair\` on ${node.name}, and stop the program that changes this.`;
   return { advice, repairNode: node.id };
 }
 
-/** Returns how a place sends a step's packet to another node: `, by WireGuard`, with the relay. Empty for other packets. */
+/** Returns a suffix describing the packet's WireGuard path and relay, or "" if it has none. */
 export function wireguardText({ place, destination }: Step): string {
   const way = ownerOf(place, destination)?.wireguard;
   if (way === undefined || place.container !== "") return "";

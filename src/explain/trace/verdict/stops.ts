@@ -13,7 +13,7 @@ import {
   type Step,
 } from "./scene.ts";
 
-/** Explains why a path ends before its packet has arrived. `there` is the probe's path, and `last` the last of `steps`. */
+/** Explains why `steps` ends at `last` without reaching its destination. `there` is the forward path. */
 export function whyStopped(
   scene: Scene,
   there: readonly Step[],
@@ -36,7 +36,7 @@ function explain(scene: Scene, steps: readonly Step[], last: Step): Failure | un
   return lostTag(steps) ?? whyLost(scene, unbridged);
 }
 
-/** A packet has entered a hook, and no rule of nftables has dropped it there. */
+/** Explains a packet that vanished inside a hook without being dropped by an nftables rule. */
 function withinHook(scene: Scene, last: Step): Failure | undefined {
   const { place, hook, layer } = last;
   if (place.isConntrackFull && (hook === "prerouting" || hook === "output"))
@@ -55,7 +55,7 @@ function withinHook(scene: Scene, last: Step): Failure | undefined {
   };
 }
 
-/** A packet has come in, and the kernel has neither taken it nor forwarded it. */
+/** Explains a packet that was received but neither delivered locally nor forwarded. */
 function notRouted(scene: Scene, last: Step): Failure | undefined {
   const { place, source, destination, length } = last;
   const link = linkOf(place, last.level === "bridge" ? linkOf(place, last.in)?.bridge : last.in);
@@ -87,7 +87,7 @@ function notRouted(scene: Scene, last: Step): Failure | undefined {
   };
 }
 
-/** Says that a place has no route, and which of its links is down. */
+/** Reports a missing route, or the down link that causes it. */
 export function noRoute(scene: Scene, { place }: Pick<Step, "place">, address: Step["destination"]): Failure {
   const down = place.links.find(
     ({ isUp, mac }) => !isUp && place.endpoints.some((endpoint) => endpoint.mac === mac),
@@ -157,7 +157,7 @@ export function wrongChecksum(last: Step): Failure | undefined {
   };
 }
 
-/** Says so if a tunnel has taken a frame to another node than the one that has the frame's receiver. */
+/** Detects a frame that was tunneled to the wrong node. */
 function misledTunnel(scene: Scene, steps: readonly Step[]): Failure | undefined {
   const outer = steps.findLast(
     ({ layer, hook, edge }) => layer === "tunnel" && hook === "output" && edge === "start",
@@ -172,7 +172,7 @@ function misledTunnel(scene: Scene, steps: readonly Step[]): Failure | undefined
   };
 }
 
-/** The rules find the probe by its source port. So the next place cannot see a probe whose port NAT has changed. */
+/** Probes are matched by source port, so the trace loses a probe once NAT rewrites that port. */
 function lostTag(steps: readonly Step[]): Failure | undefined {
   const [first, last] = [steps.at(0), steps.findLast(({ layer }) => layer === "inner")];
   if (last?.way !== "there" || last.sourcePort === first?.sourcePort) return undefined;
@@ -199,7 +199,7 @@ function unexplained({ isLarge, places }: Scene, last: Step): Failure {
   };
 }
 
-/** Says where in a place a step is. */
+/** Describes a step's position within its namespace. */
 export function positionText({ level, hook, edge, out, ...step }: Step): string {
   if (hook === "postrouting" && edge === "end" && !step.isBridged)
     return `after it has left by ${out ?? "a link that is gone now"}`;

@@ -19,10 +19,10 @@ import {
 } from "./scene.ts";
 import { noRoute, positionText, whyStopped, wrongChecksum } from "./stops.ts";
 
-/** How many differences from weft's plan a trace names for each node. */
+/** Maximum number of drifted objects listed per node. */
 const mostDrift = 3;
 
-/** Turns what the nodes have seen of a probe into its hops and one verdict. It needs nothing but its arguments. */
+/** Turns a probe's evidence into a list of hops and a verdict. This is a pure function. */
 export function judge(evidence: Evidence, isVerbose: boolean): Trace {
   const scene = sceneOf(evidence);
   const [there, back] = [pathOf(scene, "there"), pathOf(scene, "back")];
@@ -47,7 +47,7 @@ export function judge(evidence: Evidence, isVerbose: boolean): Trace {
   };
 }
 
-/** Returns the host at which a probe has ended in one of weft's proxies, and where that proxy connects to. */
+/** If the probe ended at a weft proxy, returns that node and the proxy's backend. */
 export function proxyReached(evidence: Evidence) {
   const last = pathOf(sceneOf(evidence), "there").at(-1);
   const target =
@@ -55,7 +55,7 @@ export function proxyReached(evidence: Evidence) {
   return last && target && listenerOf(last) && { node: last.place.node, ...target };
 }
 
-/** Returns the probe as it has left its source. A VIP is translated by then. */
+/** Returns the probe as it left its source, after any VIP translation. */
 export function packetSent(evidence: Evidence): Step | undefined {
   const scene = sceneOf(evidence);
   return pathOf(scene, "there").find((step) => step.place === scene.source && isExit(step));
@@ -68,19 +68,19 @@ const stalled: Failure = {
   detail: "the packet after the handshake",
 };
 
-/** Where a probe or its answer has ended, and why. */
+/** Where and why a probe or its reply stopped. */
 interface Stop {
   readonly last: Step | undefined;
   readonly failure: Failure;
 }
 
-/** Returns undefined for a datagram that a server has got and not answered, because many do not. */
+/** Returns undefined for a delivered but unanswered datagram, since many UDP servers don't reply. */
 function stopOf(scene: Scene, there: readonly Step[], back: readonly Step[]): Stop | undefined {
   const [arrival, answer] = [there.at(-1), back.at(-1)];
   if (scene.outcome.result === "stalled") return { last: answer ?? arrival, failure: stalled };
   if (arrival === undefined) return { last: undefined, failure: neverSent(scene) };
   const isAnswerLost = answer !== undefined && !hasArrived(answer);
-  // An answer proves that the probe has got through the places that were not watched.
+  // A reply proves that the probe made it through any untraced namespaces.
   const hasPassed =
     hasArrived(arrival) || (isAnswerLost && isExit(arrival) && dropAfter(arrival) === undefined);
   if (!hasPassed) return { last: arrival, failure: whyStopped(scene, there, there, arrival) };
@@ -250,7 +250,7 @@ function lastHop({ nodes, container }: Scene, { last, failure }: Stop, isVerbose
   return { ...placeOf(last), Step, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
 }
 
-/** Returns what would stop the probe next, at its target. */
+/** Returns any further problems that the probe would have hit at its target. */
 function laterFaults(scene: Scene, there: readonly Step[]): readonly string[] {
   const last = there.findLast(({ layer }) => layer === "inner");
   const target = last && !hasArrived(last) ? holderOf(scene, last.place, last.destination) : undefined;

@@ -16,7 +16,7 @@ import {
   type Step,
 } from "./scene.ts";
 
-/** Explains why a packet that has entered a tunnel, or has left its host, was not seen again. Returns undefined for other packets. */
+/** Explains a packet lost after it entered a tunnel or left its host. Undefined for other losses. */
 export function beyondHost(scene: Scene, { last, remote }: Frame): Failure | undefined {
   const { place } = last;
   const link = linkOf(place, last.out);
@@ -132,7 +132,7 @@ function inWireguard(
   return { ...lost, advice: `Try again: the way may have changed a moment ago.${firewall}` };
 }
 
-/** Says that a packet went to a node that has not told what it has seen. */
+/** Reports that the packet went to a node that returned no trace report. */
 function unseenNode({ nodes, outcome }: Scene, last: Step, name: string): Failure {
   const { failure: reason = "it was not asked", needsManager } =
     nodes.find((node) => node.name === name) ?? {};

@@ -12,10 +12,10 @@ import {
   tupleToWire,
 } from "./flow.ts";
 
-/** Conditions on one direction of a flow. An absent member matches everything. */
+/** Filter for one direction of a flow. Omitted fields match anything. */
 export type TupleFilter = Pick<TupleParts, "source" | "destination" | "sourcePort" | "destinationPort">;
 
-/** Selects flows. An absent member matches everything. */
+/** Filter for conntrack flows. Omitted fields match anything. */
 export interface FlowFilter {
   readonly family?: Family | undefined;
   /** IPPROTO_*. */
@@ -24,17 +24,17 @@ export interface FlowFilter {
   readonly reply?: TupleFilter | undefined;
 }
 
-/** CTA_FILTER_F_* of net/netfilter/nf_internals.h. */
+/** CTA_FILTER_F_* from net/netfilter/nf_internals.h. */
 const flagOf = { source: 1, destination: 2, protocol: 8, sourcePort: 16, destinationPort: 32 } as const;
 
 /**
- * Builds the request for a dump of the flows that match the filter. The kernel checks only a part of the filter, so
- * callers must check each flow with {@link matchesFlow}:
+ * Builds a filtered conntrack dump request. The kernel only applies part of the filter, so callers must still
+ * check each flow with {@link matchesFlow}:
  *
- * - Without an address family the kernel compares nothing. Without a protocol it compares no ports.
- * - Kernels before 5.8 compare only the family.
- * - IPv6 addresses are left out of the request. Linux 6.18 inverts their comparison and returns the flows with other
- *   addresses (net/netfilter/nf_conntrack_netlink.c, ctnetlink_filter_match_tuple).
+ * - The kernel needs an address family to filter at all, and a protocol to filter on ports.
+ * - Kernels before 5.8 only filter on the family.
+ * - IPv6 addresses are omitted from the request, because Linux 6.18 inverts the match
+ *   (net/netfilter/nf_conntrack_netlink.c, ctnetlink_filter_match_tuple).
  */
 export function flowDump(filter: FlowFilter): NetlinkRequest {
   const family = filter.family ?? familyOfFilter(filter);
@@ -60,7 +60,7 @@ function familyOfFilter({ original, reply }: FlowFilter): Family | undefined {
   return address === undefined ? undefined : familyOf(address);
 }
 
-/** Returns the conditions that the kernel can check, and the flags that select them. */
+/** Returns the part of a filter that the kernel can apply, and the corresponding filter flags. */
 function narrowed(family: Family | undefined, protocol: number | undefined, filter: TupleFilter = {}) {
   const { source, destination } = family === 4 ? filter : {};
   const ports =
@@ -73,7 +73,6 @@ function narrowed(family: Family | undefined, protocol: number | undefined, filt
   return { tuple, flags };
 }
 
-/** Whether the flow matches the filter. */
 export function matchesFlow(filter: FlowFilter, { original, reply }: Flow): boolean {
   const { family, protocol } = filter;
   return (
@@ -94,21 +93,22 @@ function matchesTuple(filter: TupleFilter = {}, tuple: FlowTuple): boolean {
   );
 }
 
-/**
- * Hints for skipping most flows of a dump without decoding them. Every wanted flow has one of these addresses or ports.
- */
+/** Prefilter that skips most flows undecoded. Every flow of interest has one of these addresses or ports. */
 export interface FlowHints {
-  /** Compared with the source and destination of the original direction and with the source of the reply direction. */
+  /** Matched against the original source and destination, and the reply source. */
   readonly addresses: Iterable<IpAddress>;
-  /** Compared with the destination port of the original direction. */
+  /** Matched against the original destination port. */
   readonly ports: Iterable<number>;
 }
 
-/** Size of struct nfgenmsg, the header of every nfnetlink message, bytes. */
+/** Size in bytes of struct nfgenmsg, the header of every nfnetlink message. */
 const headerSize = 4;
 const attributeHeaderSize = 4;
 const NLA_TYPE_MASK = 0x3fff;
-/** Attribute numbers CTA_*, CTA_TUPLE_* and CTA_PROTO_*. The last two constants hold CTA_IP_* for IPv4 and for IPv6. */
+/**
+ * Attribute numbers CTA_*, CTA_TUPLE_* and CTA_PROTO_*. The last two constants hold CTA_IP_* for IPv4 and for
+ * IPv6.
+ */
 const CTA_TUPLE_ORIG = 1;
 const CTA_TUPLE_REPLY = 2;
 const CTA_TUPLE_IP = 1;
@@ -118,9 +118,9 @@ const sourceNumbers = [1, 3] as const;
 const destinationNumbers = [2, 4] as const;
 
 /**
- * Returns a function that tells from a message's bytes whether the flow may be wanted. The function creates no objects,
- * because a table may have 100,000 flows of which few are wanted. It never rejects a wanted flow. It may accept others,
- * because it compares only the last four bytes of an address.
+ * Returns an allocation-free predicate over raw messages, for picking a few flows out of a table that may
+ * have 100,000. It has no false negatives, but false positives are possible because only the last four bytes
+ * of each address are compared.
  */
 export function mayBeWanted({ addresses, ports }: FlowHints): (payload: Buffer) => boolean {
   const endings = new Set<number>();
@@ -151,16 +151,13 @@ export function mayBeWanted({ addresses, ports }: FlowHints): (payload: Buffer) 
   }
 }
 
-/** Returns the offset of attribute `number` inside the attribute at offset `at`; -1 when one of them does not exist. */
+/** Returns the offset of attribute `number` nested in the attribute at `at`, or -1 if either is missing. */
 function inside(payload: Buffer, at: number, number: number): number {
   if (at < 0) return -1;
   return attributeIn(payload, at + attributeHeaderSize, at + readU16(payload, at), number);
 }
 
-/**
- * Returns the offset of the header of attribute `number` between the offsets `from` and `end`; -1 when it does not
- * exist.
- */
+/** Returns the header offset of attribute `number` between `from` and `end`, or -1 if not found. */
 function attributeIn(payload: Buffer, from: number, end: number, number: number): number {
   for (let at = from; at + attributeHeaderSize <= end; ) {
     const length = readU16(payload, at);

@@ -3,16 +3,16 @@ import { attribute, attributes, nested } from "../attributes.ts";
 import { type NetlinkMessage, splitNfgenmsg } from "../message.ts";
 import { type Codec, ipAddress, u8, u16be, u32, u32be, u64be } from "../wire.ts";
 
-/** Subsystem number of include/uapi/linux/netfilter/nfnetlink.h. */
+/** Subsystem ID from include/uapi/linux/netfilter/nfnetlink.h. */
 const NFNL_SUBSYS_CTNETLINK = 1;
 
-/** enum cntl_msg_types of include/uapi/linux/netfilter/nfnetlink_conntrack.h. */
+/** enum cntl_msg_types from include/uapi/linux/netfilter/nfnetlink_conntrack.h. */
 export const IPCTNL_MSG_CT_NEW = 0;
 export const IPCTNL_MSG_CT_GET = 1;
 export const IPCTNL_MSG_CT_DELETE = 2;
 export const IPCTNL_MSG_CT_GET_STATS = 5;
 
-/** Returns the nlmsghdr type of a conntrack message, IPCTNL_MSG_CT_*. */
+/** Converts an IPCTNL_MSG_CT_* value to an nlmsghdr type. */
 export function messageType(message: number): number {
   return (NFNL_SUBSYS_CTNETLINK << 8) | message;
 }
@@ -22,7 +22,7 @@ export function familyNumber(family: Family | undefined): number {
   return family === undefined ? 0 : family === 4 ? 2 : 10;
 }
 
-/** The addresses and ports of the packets in one direction of a flow. */
+/** The addresses and ports for one direction of a flow. */
 export interface FlowTuple {
   readonly source: IpAddress;
   readonly destination: IpAddress;
@@ -37,36 +37,36 @@ export interface FlowTuple {
   readonly zone?: number | undefined;
 }
 
-/** Identifies an ICMP exchange, as ports identify a connection. */
+/** Identifies an ICMP exchange, in the same way that ports identify a connection. */
 export interface IcmpQuery {
   readonly id: number;
   readonly type: number;
   readonly code: number;
 }
 
-/** A flow that the kernel tracks. The reply direction shows how NAT has changed the addresses and ports. */
+/** A conntrack entry. The reply tuple reflects any NAT applied to the addresses and ports. */
 export interface Flow {
-  /** CTA_ID: a hash of the tuples and of the flow's address in kernel memory. A later flow rarely has the same id. */
+  /** CTA_ID: a hash of the original tuple and the entry's kernel memory address. IDs can be reused. */
   readonly id: number;
   readonly original: FlowTuple;
   readonly reply: FlowTuple;
-  /** IPS_* bits of include/uapi/linux/netfilter/nf_conntrack_common.h. */
+  /** IPS_* bits from include/uapi/linux/netfilter/nf_conntrack_common.h. */
   readonly status: number;
   readonly mark?: number | undefined;
-  /** Seconds until the kernel forgets the flow. Absent for an offloaded flow. */
+  /** Time until the entry expires. Absent for offloaded flows. */
   readonly timeoutSeconds?: number | undefined;
   /** CTA_ZONE: the conntrack zone, if it applies to both directions. */
   readonly zone?: number | undefined;
-  /** Only for TCP: enum tcp_conntrack of include/uapi/linux/netfilter/nf_conntrack_tcp.h. */
+  /** TCP only: enum tcp_conntrack from include/uapi/linux/netfilter/nf_conntrack_tcp.h. */
   readonly tcpState?: number | undefined;
-  /** Of both directions. Only a flow that began while the sysctl nf_conntrack_acct was on has them. */
+  /** Total for both directions. Only present if nf_conntrack_acct was enabled when the flow started. */
   readonly bytes?: number | undefined;
 }
 
-/** The {@link Flow.tcpState} of an open connection. */
+/** The {@link Flow.tcpState} of an established connection. */
 export const TCP_CONNTRACK_ESTABLISHED = 3;
 
-/** CTA_IP_* of include/uapi/linux/netfilter/nfnetlink_conntrack.h, like all attributes below. */
+/** CTA_IP_*. All attributes in this file are from include/uapi/linux/netfilter/nfnetlink_conntrack.h. */
 const addresses = attributes({
   source4: attribute(1, ipAddress),
   destination4: attribute(2, ipAddress),
@@ -94,13 +94,10 @@ const tuple = attributes({
   zone: attribute(3, u16be),
 });
 
-/**
- * CTA_FILTER_*: flags that select which parts of each direction a dump compares. Unlike all other conntrack attributes,
- * they are in host byte order.
- */
+/** CTA_FILTER_*: the tuple fields to filter on. Unlike other conntrack attributes, in host byte order. */
 const filter = attributes({ original: attribute(1, u32), reply: attribute(2, u32) });
 
-/** CTA_PROTOINFO_TCP_*. The flags are struct nf_ct_tcp_flags: a byte with the values, and a byte with their mask. */
+/** CTA_PROTOINFO_TCP_*. The flags are a struct nf_ct_tcp_flags: a value byte and a mask byte. */
 const tcp = attributes({
   state: attribute(1, u8),
   originalFlags: attribute(4, u16be),
@@ -127,10 +124,10 @@ export const flowAttributes = attributes({
 
 type TupleWire = typeof tuple extends Codec<infer T> ? T : never;
 
-/** Some members of a {@link FlowTuple}. */
+/** A partial {@link FlowTuple}. */
 export type TupleParts = { readonly [P in keyof FlowTuple]?: FlowTuple[P] | undefined };
 
-/** Converts a direction, or parts of it, to the kernel's attributes. */
+/** Converts a full or partial tuple to netlink attributes. */
 export function tupleToWire({ icmp, zone, ...rest }: TupleParts): TupleWire {
   const { source, destination, protocol, sourcePort, destinationPort } = rest;
   const one = source ?? destination;
@@ -166,10 +163,7 @@ function tupleFromWire(wire: TupleWire | undefined): FlowTuple | undefined {
   return compact({ source, destination, protocol, sourcePort, destinationPort, icmp, zone: wire?.zone });
 }
 
-/**
- * Decodes a message of a dump or of the multicast groups NFNLGRP_CONNTRACK_*. Returns undefined when the message
- * contains no flow.
- */
+/** Decodes a dump message or NFNLGRP_CONNTRACK_* event. Returns undefined if it contains no flow. */
 export function decodeFlow(message: NetlinkMessage): Flow | undefined {
   const { type } = message;
   if (type !== messageType(IPCTNL_MSG_CT_NEW) && type !== messageType(IPCTNL_MSG_CT_DELETE)) return undefined;

@@ -25,18 +25,18 @@ import {
 } from "./flow.ts";
 import { type FlowFilter, type FlowHints, flowDump, matchesFlow, mayBeWanted } from "./flow-filter.ts";
 
-/** Maximum number of requests per datagram. The socket's receive buffer can hold the errors of all of them. */
+/** Maximum requests per datagram, chosen so that the receive buffer can hold an error for each. */
 const requestsAtOnce = 1000;
 
-/** Returns the flows of the socket's namespace that match the filter. Throws KernelError. */
+/** Returns the flows in the socket's namespace that match the filter. Throws KernelError. */
 export function listFlows(socket: NetlinkSocket, filter: FlowFilter = {}): Flow[] {
   return socket.dump(flowDump(filter), matching(filter));
 }
 
 /**
- * Like {@link listFlows}, but on another thread. The kernel searches the flows of all namespaces, which takes 10 ms
- * with its default settings. With `hints`, most flows that match no hint are skipped without decoding, but a few may
- * remain in the result.
+ * Like {@link listFlows}, but runs on another thread, because the kernel scans the flows of all namespaces
+ * (about 10 ms with default settings). If `hints` is given, most non-matching flows are skipped without
+ * decoding, though a few may remain.
  */
 export function listFlowsSlowly(
   socket: NetlinkSocket,
@@ -51,10 +51,10 @@ export function listFlowsSlowly(
   );
 }
 
-/** A random sample of at most `max` flows, or at least all flows that match the hints. */
+/** Either a random sample of up to `max` flows, or a superset of the flows that match the hints. */
 export type FlowSelection = { readonly max: number } | FlowHints;
 
-/** Reads part of a table that may be huge. The socket cannot be reused. Rejects with KernelError. */
+/** Reads part of a possibly huge conntrack table. The socket can't be reused. Rejects with KernelError. */
 export async function selectFlows(socket: NetlinkSocket, selection: FlowSelection): Promise<Flow[]> {
   const count = countFlows(socket);
   if (count === 0) return [];
@@ -75,8 +75,8 @@ function matching(filter: FlowFilter): (message: NetlinkMessage) => Flow | undef
 const statistics = attributes({ entries: attribute(1, u32be) });
 
 /**
- * Returns the number of flows in the socket's namespace. The call is cheap, because the kernel keeps this count.
- * Returns undefined when the kernel does not report it. Throws KernelError.
+ * Returns the number of flows in the socket's namespace, or undefined if the kernel doesn't report it. This
+ * is cheap because the kernel maintains a counter. Throws KernelError.
  */
 export function countFlows(socket: NetlinkSocket): number | undefined {
   const request: NetlinkRequest = {
@@ -90,11 +90,12 @@ export function countFlows(socket: NetlinkSocket): number | undefined {
 }
 
 /**
- * Builds the request that deletes exactly this flow. Fails with ENOENT when the flow has ended, even if a new flow with
- * another id has the same addresses and ports.
+ * Builds a request that deletes exactly this flow. Fails with ENOENT if the flow has ended, even if a new
+ * flow with a different ID has the same addresses and ports.
  *
- * The id is a hash of the original tuple and of the entry's place in memory (nf_ct_get_id in net/netfilter/nf_conntrack_core.c). A
- * client that uses a port again often gets the same id, although NAT leads it elsewhere. So the request names the reply tuple.
+ * The ID is a hash of the original tuple and the entry's memory address (nf_ct_get_id in
+ * net/netfilter/nf_conntrack_core.c). A client that reuses a port often gets the same ID even when NAT picks
+ * a different target, so the request matches on the reply tuple.
  */
 export function deleteFlow({ id, original, reply, zone }: Flow): NetlinkRequest {
   const { source, destination, protocol } = original;
@@ -123,14 +124,14 @@ export function deleteFlows(socket: NetlinkSocket, flows: readonly Flow[]): numb
   return deleted;
 }
 
-/** An open TCP connection that conntrack has not seen. `zone` holds for both directions. */
+/** An established TCP connection that conntrack isn't tracking. `zone` applies to both directions. */
 export type UnseenFlow = Pick<Flow, "original" | "zone">;
 
 /** IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
 const openStatus = 0x2 | 0x4 | 0x8;
-/** IP_CT_TCP_FLAG_BE_LIBERAL with its mask. Conntrack knows neither the connection's sequence numbers nor its windows. */
+/** IP_CT_TCP_FLAG_BE_LIBERAL and its mask, needed since the sequence numbers and windows are unknown. */
 const liberal = 0x0808;
-/** The default of nf_conntrack_tcp_timeout_established. */
+/** Default value of nf_conntrack_tcp_timeout_established. */
 const establishedSeconds = 432_000;
 
 function addFlow({ original, zone }: UnseenFlow): NetlinkRequest {
@@ -160,7 +161,10 @@ function addFlow({ original, zone }: UnseenFlow): NetlinkRequest {
   };
 }
 
-/** Tells conntrack of open connections. A flow that it knows stays as it is, whichever end it takes for the client. Throws KernelError. */
+/**
+ * Adds conntrack entries for established connections. Existing entries are left unchanged, whichever
+ * direction they were recorded in. Throws KernelError.
+ */
 export function addFlows(socket: NetlinkSocket, flows: readonly UnseenFlow[]): void {
   for (let at = 0; at < flows.length; at += requestsAtOnce)
     for (const outcome of socket.request(flows.slice(at, at + requestsAtOnce).map(addFlow)))

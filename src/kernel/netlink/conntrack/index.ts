@@ -1,6 +1,6 @@
 /**
- * Connection tracking by netlink: lists the flows that the kernel tracks and adds and deletes single flows. The kernel filters
- * the list as far as it can. Message layouts are those of include/uapi/linux/netfilter/nfnetlink_conntrack.h.
+ * Netlink client for conntrack: lists, adds and deletes flows, filtering in the kernel where possible.
+ * Message layouts follow include/uapi/linux/netfilter/nfnetlink_conntrack.h.
  *
  * @module
  */

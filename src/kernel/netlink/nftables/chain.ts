@@ -22,7 +22,7 @@ const hooks: Readonly<Record<TableFamily, Readonly<Record<string, number>>>> = {
 /** Point in the kernel's packet path at which a chain runs. */
 export type HookName = keyof typeof inet | keyof typeof arp | keyof typeof netdev;
 
-/** Hook priorities that nft has names for. The bridge family has other numbers. */
+/** nft's named hook priorities. The bridge family uses different values. */
 export const priorities = {
   raw: -300,
   mangle: -150,
@@ -32,7 +32,7 @@ export const priorities = {
   srcnat: 100,
 } as const;
 
-/** Attaches a chain to a hook. A chain with a hook is a base chain: packets enter it without a jump. */
+/** Attaches a chain to a netfilter hook, making it a base chain that receives packets directly. */
 export interface ChainHook {
   readonly type: "filter" | "nat" | "route";
   readonly hook: HookName;
@@ -40,17 +40,17 @@ export interface ChainHook {
   readonly priority: number;
   /** Verdict for packets that reach the end of the chain. */
   readonly policy: "accept" | "drop";
-  /** Names of the interfaces. Only for the hooks ingress and egress. */
+  /** Interface names. Only valid for the ingress and egress hooks. */
   readonly devices?: readonly string[];
 }
 
-/** Signed 32-bit integer in network order, the format of a priority. */
+/** Signed big-endian 32-bit integer, used for priorities. */
 const i32be: Codec<number> = {
   write: (writer, value) => u32be.write(writer, value >>> 0),
   read: (bytes) => u32be.read(bytes) | 0,
 };
 
-/** Codec for the NFTA_HOOK_* attributes. The hook stays a number, because its meaning depends on the family. */
+/** Codec for the NFTA_HOOK_* attributes. Hook numbers aren't decoded, as they depend on the family. */
 const hookAttributes = attributes({
   number: attribute(1, u32be),
   priority: attribute(2, i32be),
@@ -58,7 +58,7 @@ const hookAttributes = attributes({
   devices: nested(4, attributeList(1, text, { nested: false })),
 });
 
-/** Returns the values that {@link hookAttributes} writes. Throws RangeError if the family does not have the hook. */
+/** Converts a hook to its wire attributes. Throws RangeError if the family doesn't support the hook. */
 function hookToWire(family: TableFamily, hook: ChainHook) {
   const number = hooks[family][hook.hook];
   if (number === undefined) throw new RangeError(`family ${family} has no hook ${hook.hook}`);
@@ -74,11 +74,11 @@ function hookToWire(family: TableFamily, hook: ChainHook) {
 
 type HookWire = typeof hookAttributes extends Codec<infer T> ? T : never;
 
-/** Returns the hook, priority and devices of a dumped chain. Throws RangeError if the family does not have the hook. */
+/** Decodes a chain's hook, priority and devices. Throws RangeError if the family has no such hook. */
 function hookFromWire(family: TableFamily, wire: HookWire): Pick<ChainHook, "hook" | "priority" | "devices"> {
   const found = Object.entries(hooks[family]).find(([, number]) => number === wire.number);
   if (found === undefined) throw new RangeError(`family ${family} has no hook number ${wire.number}`);
-  // The kernel dumps a single device in both attributes.
+  // For a single device, the kernel fills in both attributes.
   const devices = wire.devices ?? (wire.device === undefined ? undefined : [wire.device]);
   // The keys in `hooks` are HookNames.
   return compact({ hook: found[0] as HookName, priority: wire.priority ?? 0, devices });
@@ -92,9 +92,9 @@ export interface ChainName extends TableName {
 /** A chain as the kernel reports it. */
 export interface Chain extends ChainName {
   readonly handle: bigint;
-  /** Number of rules in the chain plus number of jumps to the chain. */
+  /** Use count: the number of rules in the chain plus the number of jumps to it. */
   readonly use: number;
-  /** Absent for a regular chain, which packets enter only by a jump. */
+  /** Absent for regular chains, which are only reachable through a jump. */
   readonly hook?: ChainHook;
   readonly comment?: string;
 }
@@ -117,7 +117,7 @@ export const chainAttributes = attributes({
 
 type Wire = typeof chainAttributes extends Codec<infer T> ? T : never;
 
-/** Builds a {@link Chain} from the attributes of a message. Throws RangeError for an unknown hook or type. */
+/** Decodes a {@link Chain} from message attributes. Throws RangeError for an unknown hook or type. */
 export function chainFromWire(family: TableFamily, wire: Wire): Chain {
   return {
     family,
@@ -138,16 +138,15 @@ function hookOf(family: TableFamily, wire: Wire): ChainHook | undefined {
   return { type, ...hookFromWire(family, wire.hook), policy };
 }
 
-/** Parameters of {@link addChain}. */
 export interface NewChain extends ChainName {
-  /** Absent for a regular chain, which packets enter only by a jump. */
+  /** Omit for a regular chain, which is only reachable through a jump. */
   readonly hook?: ChainHook;
   readonly comment?: string;
 }
 
 const describeChain = (name: ChainName) => describe("chain", name, name.chain);
 
-/** Returns the change that creates a chain. Throws RangeError if the family does not have the hook. */
+/** Builds a change that creates a chain. Throws RangeError if the family doesn't support the hook. */
 export function addChain(chain: NewChain, options?: CreateOptions): readonly Change[] {
   const { hook } = chain;
   return [
@@ -169,7 +168,7 @@ export function addChain(chain: NewChain, options?: CreateOptions): readonly Cha
   ];
 }
 
-/** Returns the change that deletes a chain and its rules. The commit fails with EBUSY while a jump leads to it. */
+/** Builds a change that deletes a chain and its rules. Fails with EBUSY if anything still jumps to it. */
 export function deleteChain(name: ChainName, options?: DeleteOptions): readonly Change[] {
   return [
     request({

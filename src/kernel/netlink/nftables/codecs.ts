@@ -1,28 +1,23 @@
 import { type AttributeShape, type AttributeValues, attributes, readAttributes } from "../attributes.ts";
 import { type Codec, u32be } from "../wire.ts";
 
-/**
- * Bytes as lower-case hexadecimal text, `7f00000b`. Rules are compared and printed as plain data, which works
- * with text but not with a Buffer.
- */
+/** A lowercase hex string such as `7f00000b`. Unlike a Buffer, it compares and prints as plain data. */
 export type Hex = string;
 
-/** Codec for bytes that are hexadecimal text in the model. */
+/** Codec that represents bytes as a hex string. */
 export const hex: Codec<Hex> = {
   write: (writer, value) => writer.bytes(Buffer.from(value, "hex")),
   read: (bytes) => bytes.toString("hex"),
 };
 
-/** Options of {@link exactly}. */
 export interface ExactOptions {
-  /** Number of the NFTA_*_PAD attribute, which aligns a 64-bit attribute and has no value. */
+  /** Type number of the empty NFTA_*_PAD attribute used for 64-bit alignment. */
   readonly pad?: number;
 }
 
 /**
- * Returns a codec like {@link attributes}, but reading throws RangeError for an attribute that is not in
- * `shape`. The caller then keeps the undecoded bytes, because rules are compared and must not lose an
- * attribute.
+ * A strict version of {@link attributes} that throws RangeError when decoding an attribute not in `shape`.
+ * The caller then falls back to the raw bytes, so that rule comparison never overlooks an attribute.
  */
 export function exactly<const S extends AttributeShape>(
   shape: S,
@@ -41,15 +36,15 @@ export function exactly<const S extends AttributeShape>(
   };
 }
 
-/** Returns `value`. Throws RangeError if it is undefined: the message lacks the attribute `what`. */
+/** Returns a mandatory attribute's value. Throws a RangeError that names `what` if it is missing. */
 export function required<T>(value: T | undefined, what: string): T {
   if (value === undefined) throw new RangeError(`${what} is missing`);
   return value;
 }
 
 /**
- * Returns a codec for a kernel constant that is a name in the model: 32 bits in network order. Reading throws
- * RangeError for a number without a name. The caller then keeps the undecoded bytes.
+ * Returns a codec that maps a big-endian 32-bit kernel enum to symbolic names. Decoding an unknown value
+ * throws RangeError, so that the caller can fall back to the raw bytes.
  */
 export function symbol<const K extends string>(table: Readonly<Record<K, number>>): Codec<K> {
   const names = namesByNumber(table);
@@ -65,8 +60,8 @@ export function symbol<const K extends string>(table: Readonly<Record<K, number>
 }
 
 /**
- * Returns a codec for a set of flags: 32 bits in network order. The names are in the order of `table`.
- * Reading throws RangeError for a bit without a name.
+ * Returns a codec that maps a big-endian 32-bit bitmask to flag names, in `table` order. Decoding an unknown
+ * bit throws RangeError.
  */
 export function flags<const K extends string>(table: Readonly<Record<K, number>>): Codec<readonly K[]> {
   return {
@@ -75,7 +70,7 @@ export function flags<const K extends string>(table: Readonly<Record<K, number>>
   };
 }
 
-/** Returns the bits of the named flags. */
+/** Converts flag names to a bitmask. */
 export function flagBits<K extends string>(
   table: Readonly<Record<K, number>>,
   names: readonly K[] | undefined,
@@ -83,7 +78,7 @@ export function flagBits<K extends string>(
   return (names ?? []).reduce((bits, name) => bits | table[name], 0) >>> 0;
 }
 
-/** Returns the names of the set bits, in the order of `table`. Throws RangeError for a bit without a name. */
+/** Converts a bitmask to flag names, in `table` order. Throws RangeError for an unknown bit. */
 export function flagNames<K extends string>(table: Readonly<Record<K, number>>, bits: number): readonly K[] {
   const found: K[] = [];
   let rest = bits;
@@ -102,15 +97,15 @@ function namesByNumber<K extends string>(table: Readonly<Record<K, number>>): Ma
 }
 
 /**
- * Register that an expression reads or writes: "verdict", or the number of a 32-bit slot, 0 to 15. A value of
- * more than four bytes also takes the following slots. An IPv6 address or an interface name takes four slots.
+ * An nftables register: "verdict", or a 32-bit slot numbered 0 to 15. Values longer than four bytes span
+ * consecutive slots; an IPv6 address or interface name uses four.
  */
 export type Register = "verdict" | number;
 
-/** Number of 32-bit slots. */
+/** Number of 32-bit register slots. */
 export const slotCount = 16;
 
-/** Returns the number of slots that `bytes` bytes take. */
+/** Returns the number of register slots needed to hold `bytes` bytes. */
 export function slotsOf(bytes: number): number {
   return Math.ceil(bytes / 4);
 }
@@ -121,8 +116,8 @@ const NFT_REG_4 = 4;
 const NFT_REG32_00 = 8;
 
 /**
- * Codec for a register number. The slots 0, 4, 8 and 12 have a second, older number: NFT_REG_1 to NFT_REG_4.
- * The kernel accepts both numbers and dumps the older one, so this codec writes the older one.
+ * Codec for register numbers. Slots 0, 4, 8 and 12 also have the legacy numbers NFT_REG_1 to NFT_REG_4. The
+ * kernel accepts either form but dumps the legacy one, so this codec writes that too.
  */
 export const register: Codec<Register> = {
   write(writer, value) {
@@ -141,15 +136,15 @@ export const register: Codec<Register> = {
 };
 
 /**
- * Codec for the attributes of an expression, with the kernel's name of the expression. Several kinds may
- * share a name: "meta" both loads and sets a property of the packet.
+ * An expression's kernel name and attribute codec. Several kinds can share a name; for example, "meta" is
+ * used both to load and to set packet metadata.
  */
 export interface ExpressionCodec<E> {
   readonly name: string;
   readonly codec: Codec<E>;
 }
 
-/** Returns the codec of an expression. `toWire` and `fromWire` convert between model and attributes. */
+/** Creates an expression codec. `toWire` and `fromWire` convert to and from netlink attributes. */
 export function expressionCodec<W, E>(
   name: string,
   layout: Codec<W>,
@@ -165,7 +160,7 @@ export function expressionCodec<W, E>(
   };
 }
 
-/** Returns `value`, or undefined if it is the kernel's default `otherwise`. Rules are compared without defaults. */
+/** Maps the kernel's default value to undefined, since rules are compared with defaults omitted. */
 export function unless<T>(value: T | undefined, otherwise: T): T | undefined {
   return value === otherwise ? undefined : value;
 }

@@ -6,9 +6,9 @@ import type { NetlinkSocket } from "../socket.ts";
 import { u32be } from "../wire.ts";
 import { batchEnd } from "./protocol.ts";
 
-/** One request of a transaction. Functions that build changes return lists, so that callers can join them. */
+/** One request in a transaction. Builders return arrays of changes so that callers can concatenate them. */
 export interface Change extends NetlinkRequest {
-  /** For errors: returns the name of the object at a byte offset of the message, such as one element of thousands. */
+  /** Maps a byte offset in the message to the object there, such as a set element, for error messages. */
   readonly objectAt?: (offset: number) => string | undefined;
 }
 
@@ -23,11 +23,11 @@ export interface CreateOptions {
 
 /** Options for deleting an object. */
 export interface DeleteOptions {
-  /** Do not fail if the object does not exist. Needs kernel 6.3; older kernels answer EINVAL. */
+  /** Don't fail if the object doesn't exist. Requires Linux 6.3; older kernels return EINVAL. */
   readonly ifExists?: boolean;
 }
 
-/** Returns the NLM_F_* flags of a request that creates an object. */
+/** Returns the NLM_F_* flags for a create request. */
 export function createFlags(options: CreateOptions | undefined): number {
   return options?.exclusive ? NLM_F_CREATE | NLM_F_EXCL : NLM_F_CREATE;
 }
@@ -35,30 +35,25 @@ export function createFlags(options: CreateOptions | undefined): number {
 /** Codec for the NFNL_BATCH_* attributes. */
 const batchAttributes = attributes({ generation: attribute(1, u32be) });
 
-/** Options of {@link commit} and {@link tryCommit}. */
+/** Options for {@link commit} and {@link tryCommit}. */
 export interface CommitOptions {
-  /**
-   * Refuse the transaction unless the rule set of the network namespace still has this generation; see
-   * {@link getGeneration}. This ensures that nobody has changed any table since the generation was read.
-   */
+  /** Commit only if the ruleset is still at this generation (see {@link getGeneration}). */
   readonly generation?: number;
 }
 
-/** Errors of a transaction that the kernel refused. */
+/** The errors from a rejected transaction. */
 export interface CommitRefusals {
-  /** Error of each refused change, by the change's index. Empty if the kernel refused the transaction as a whole. */
+  /** Errors keyed by change index. Empty if the kernel rejected the transaction as a whole. */
   readonly changes: ReadonlyMap<number, KernelError>;
-  /** The first error. */
   readonly first: KernelError;
 }
 
 /**
- * Commits `changes` in one transaction: the kernel applies either every change or none. Does nothing if the
- * list is empty.
+ * Commits `changes` atomically in one transaction. Does nothing if the list is empty.
  *
- * Throws KernelError for the first change that the kernel refuses. The error has the kernel's message, the
- * name of the object and, for a list of elements, the refused element. If the kernel refuses the transaction
- * as a whole, for example because its generation is outdated, the error names the first message of the batch.
+ * Throws KernelError for the first rejected change, including the kernel's message, the object name and, for
+ * element lists, the offending element. If the whole transaction is rejected, for example because of a stale
+ * generation, the error refers to the first message in the batch.
  */
 export function commit(socket: NetlinkSocket, changes: readonly Change[], options: CommitOptions = {}): void {
   const refusals = tryCommit(socket, changes, options);
@@ -66,9 +61,9 @@ export function commit(socket: NetlinkSocket, changes: readonly Change[], option
 }
 
 /**
- * Like {@link commit}, but returns all errors instead of throwing the first. Returns undefined on success.
- * After a refused change the kernel checks the remaining changes as if the refused one were not in the list,
- * so one mistake can cause several errors. Throws KernelError if the kernel does not answer.
+ * Like {@link commit}, but returns all errors (undefined on success) instead of throwing the first. The
+ * kernel skips a rejected change and keeps validating the rest, so one mistake can cause several errors.
+ * Throws KernelError if the kernel doesn't respond.
  */
 export function tryCommit(
   socket: NetlinkSocket,
@@ -94,7 +89,7 @@ export function tryCommit(
   return first === undefined ? undefined : { changes: refused, first };
 }
 
-/** Adds the name of the refused element to an error, if the kernel reported the element's offset. */
+/** Adds the rejected element's name to an error, if the kernel reported its offset. */
 function located(error: KernelError, change: Change): KernelError {
   const { words, offset } = error.details;
   if (typeof offset !== "number") return error;

@@ -2,14 +2,14 @@ import { attribute, nested } from "../attributes.ts";
 import { type Codec, text, u32be } from "../wire.ts";
 import { exactly, type Hex, hex, required } from "./codecs.ts";
 
-/** Decision about a packet, or the chain in which its evaluation continues. */
+/** An nftables verdict: what to do with a packet, or which chain to evaluate next. */
 export type Verdict =
   | { readonly verdict: "accept" | "drop" | "continue" | "break" | "return" }
   | { readonly verdict: "jump" | "goto"; readonly chain: string }
-  /** Passes the packet to the user-space queue with the number `queue`. */
+  /** Sends the packet to the given userspace queue. */
   | { readonly verdict: "queue"; readonly queue: number };
 
-/** Numbers of the verdicts, from include/uapi/linux/netfilter.h and enum nft_verdicts. */
+/** Verdict codes from include/uapi/linux/netfilter.h and enum nft_verdicts. */
 const plain = { drop: 0, accept: 1, continue: -1, break: -2, return: -5 } as const;
 const toChain = { jump: -3, goto: -4 } as const;
 const NF_QUEUE = 3;
@@ -44,12 +44,12 @@ export const verdictCodec: Codec<Verdict> = {
   },
 };
 
-/** A constant in a rule or element: bytes in the format of a register, or a verdict. */
+/** A constant in a rule or set element: either raw register bytes or a verdict. */
 export type Data = { readonly value: Hex } | { readonly verdict: Verdict };
 
 const dataAttributes = exactly({ value: attribute(1, hex), verdict: nested(2, verdictCodec) });
 
-/** Codec for the NFTA_DATA_* attributes. Reading throws RangeError if they hold neither bytes nor a known verdict. */
+/** Codec for the NFTA_DATA_* attributes. Throws RangeError unless they hold bytes or a known verdict. */
 export const data: Codec<Data> = {
   write: (writer, value) => dataAttributes.write(writer, value),
   read(bytes) {
@@ -60,7 +60,7 @@ export const data: Codec<Data> = {
   },
 };
 
-/** Codec for NFTA_DATA_* attributes that must hold bytes, such as a mask. Reading throws RangeError for a verdict. */
+/** Codec for NFTA_DATA_* attributes that must hold bytes, such as a mask. Verdicts throw RangeError. */
 export const dataValue: Codec<Hex> = {
   write: (writer, value) => dataAttributes.write(writer, { value }),
   read(bytes) {

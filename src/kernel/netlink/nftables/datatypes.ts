@@ -24,21 +24,21 @@ export const inetProtocols = {
   udplite: 136,
 } as const;
 
-/** Returns the number of a value of the type `inet_proto`, which may be a name. */
+/** Converts an `inet_proto` value (a name or numeric string) to a protocol number. */
 export function protocolNumberOf(value: string): number {
   return new Map<string, number>(Object.entries(inetProtocols)).get(value) ?? Number(value);
 }
 
-/** NFPROTO_* numbers by nft's names. */
+/** NFPROTO_* values, keyed by nft name. */
 const nfProtocols = { inet: 1, ipv4: 2, arp: 3, netdev: 5, bridge: 7, ipv6: 10 } as const;
 
-/** ETH_P_* numbers by nft's names. */
+/** ETH_P_* values, keyed by nft name. */
 const etherTypes = { ip: 0x0800, arp: 0x0806, vlan: 0x8100, ip6: 0x86dd, "8021ad": 0x88a8 } as const;
 
-/** Bits of `ct state`. */
+/** `ct state` flags. */
 const ctStates = { invalid: 1, established: 2, related: 4, new: 8, untracked: 64 } as const;
 
-/** Bits of `ct status`: IPS_* of include/uapi/linux/netfilter/nf_conntrack_common.h. */
+/** `ct status` flags: IPS_* from include/uapi/linux/netfilter/nf_conntrack_common.h. */
 const ctStatuses = {
   expected: 1,
   "seen-reply": 2,
@@ -49,7 +49,7 @@ const ctStatuses = {
   dying: 512,
 } as const;
 
-/** RTN_* numbers of include/uapi/linux/rtnetlink.h, by nft's names. */
+/** RTN_* values from include/uapi/linux/rtnetlink.h, keyed by nft name. */
 const addressTypes = {
   unspec: 0,
   unicast: 1,
@@ -62,32 +62,31 @@ const addressTypes = {
   prohibit: 8,
 } as const;
 
-/** Bits of `tcp flags`. */
 const tcpFlags = { fin: 1, syn: 2, rst: 4, psh: 8, ack: 16, urg: 32, ecn: 64, cwr: 128 } as const;
 
-/** PACKET_* numbers of include/uapi/linux/if_packet.h, by nft's names. */
+/** PACKET_* values from include/uapi/linux/if_packet.h, keyed by nft name. */
 const packetTypes = { host: 0, broadcast: 1, multicast: 2, other: 3 } as const;
 const directions = { original: 0, reply: 1 } as const;
 const presence = { missing: 0, exists: 1 } as const;
 
-/** Value of a field: text for an address, name or symbol, a number for a port, mark or other integer. */
+/** A string for addresses, names and symbols, or a number for ports, marks and other integers. */
 export type FieldValue = string | number;
 
-/** Properties of one of nft's data types. */
+/** Describes an nft data type. */
 export interface Datatype {
-  /** nft's number for the type. It fits in six bits, so that a concatenation can pack several numbers into one. */
+  /** nft's type ID. IDs fit in six bits, so a concatenation can pack several into one integer. */
   readonly id: number;
   /** In bytes. */
   readonly size: number;
   /** Byte order of the value in a register. */
   readonly order: "network" | "host";
-  /** Names of the bits, if the values are sets of flags. */
+  /** Flag names, for bitmask types. */
   readonly bits?: Readonly<Record<string, number>>;
-  /** Writing throws RangeError for a value that the type cannot hold, and INVALID_ADDRESS for a malformed address. */
+  /** Encoding throws RangeError for an out-of-range value, or INVALID_ADDRESS for a malformed address. */
   readonly codec: Codec<FieldValue>;
 }
 
-/** Returns a codec for an integer of `size` bytes. Numbers in `names` are read as their names. */
+/** Returns a codec for a `size`-byte integer. Values listed in `names` are decoded to their names. */
 function integer(base: Codec<number>, size: number, names: Readonly<Record<string, number>> = {}) {
   const byName = new Map(Object.entries(names));
   const byNumber = new Map(Object.entries(names).map(([name, number]) => [number, name]));
@@ -106,7 +105,7 @@ function integer(base: Codec<number>, size: number, names: Readonly<Record<strin
   } satisfies Codec<FieldValue>;
 }
 
-/** Returns a codec for a value that is text in the model. */
+/** Returns a codec for a fixed-size value that is represented as a string. */
 function textual(size: number, toBytes: (text: string) => Uint8Array, fromBytes: (bytes: Buffer) => string) {
   return {
     write(writer, value) {
@@ -118,7 +117,7 @@ function textual(size: number, toBytes: (text: string) => Uint8Array, fromBytes:
   } satisfies Codec<FieldValue>;
 }
 
-/** IFNAMSIZ: size of an interface name in bytes, with the NUL at its end. */
+/** IFNAMSIZ: the size of an interface name in bytes, including the trailing NUL. */
 const ifnameSize = 16;
 
 function nameBytes(name: string): Uint8Array {
@@ -165,7 +164,7 @@ function bits(id: number, size: 1 | 4, table: Readonly<Record<string, number>>):
   return { id, size, order: "host", bits: table, codec: integer(base, size, table) };
 }
 
-/** Types of the values in sets and rules, by nft's names (nftables: include/datatype.h, enum datatypes). */
+/** Data types for sets and rules, keyed by nft name (nftables: include/datatype.h, enum datatypes). */
 export const datatypes = {
   nf_proto: host(2, 1, integer(u8, 1, nfProtocols)),
   ipv4_addr: network(7, 4, address(4)),
@@ -173,7 +172,7 @@ export const datatypes = {
   ether_addr: network(
     9,
     6,
-    // macToBytes accepts any six hexadecimal bytes with colons, not only canonical text.
+    // The cast is safe: macToBytes accepts any six colon-separated hex bytes, canonical or not.
     textual(
       6,
       (text) => macToBytes(text as MacAddress),
@@ -199,13 +198,13 @@ export const datatypes = {
   pkt_type: host(31, 1, integer(u8, 1, packetTypes)),
   devgroup: host(35, 4, integer(u32, 4)),
   fib_addrtype: host(38, 4, integer(u32, 4, addressTypes)),
-  /** Result of `fib ... present`: nft's boolean, but in four bytes. */
+  /** Result of `fib ... present`: an nft boolean widened to four bytes. */
   fib_presence: host(39, 4, integer(u32, 4, presence)),
   boolean: host(39, 1, integer(u8, 1, presence)),
   ifname: host(41, ifnameSize, textual(ifnameSize, nameBytes, nameText)),
 } as const satisfies Readonly<Record<string, Datatype>>;
 
-/** nft's name of a data type. */
+/** A data type name as used by nft. */
 export type DatatypeName = keyof typeof datatypes;
 
 const byId = new Map<number, DatatypeName>(
@@ -213,15 +212,15 @@ const byId = new Map<number, DatatypeName>(
   (Object.keys(datatypes) as DatatypeName[]).map((name) => [datatypes[name].id, name]),
 );
 
-/** Returns the data type with nft's number `id`, or undefined if it is not in {@link datatypes}. */
+/** Looks up a data type by its nft type ID. Returns undefined if it isn't in {@link datatypes}. */
 export function datatypeById(id: number): DatatypeName | undefined {
   return byId.get(id);
 }
 
-// Shared by all calls, because ten thousand elements need tens of thousands of values.
+// Reused across calls, since a large set encodes tens of thousands of values.
 const scratch = new Writer();
 
-/** Encodes one value into a new buffer. Throws the errors of the codec. */
+/** Encodes a value into a new buffer. Codec errors are propagated. */
 export function bytesWith<T>(codec: Pick<Codec<T>, "write">, value: T): Buffer {
   scratch.length = 0;
   codec.write(scratch, value);

@@ -27,7 +27,7 @@ export function listTables(socket: NetlinkSocket, family?: TableFamily): readonl
   );
 }
 
-/** Returns all chains of a table. The result is empty if the table does not exist. Throws KernelError. */
+/** Returns a table's chains, or an empty list if the table doesn't exist. Throws KernelError. */
 export function listChains(socket: NetlinkSocket, name: TableName): readonly Chain[] {
   const call = request({
     call: "NFT_MSG_GETCHAIN",
@@ -36,7 +36,7 @@ export function listChains(socket: NetlinkSocket, name: TableName): readonly Cha
     codec: chainAttributes,
     value: { table: name.table },
   });
-  // The kernel dumps the chains of all tables of the family.
+  // The kernel returns the chains of every table in the family, so filter them here.
   return socket.dump(call, (message) =>
     opened(message, (family, bytes) => {
       const wire = chainAttributes.read(bytes);
@@ -45,10 +45,7 @@ export function listChains(socket: NetlinkSocket, name: TableName): readonly Cha
   );
 }
 
-/**
- * Returns the chains of all tables. Skips chains of a family, hook or type that this library does not know.
- * Throws KernelError.
- */
+/** Returns all chains, skipping any with an unsupported family, hook or type. Throws KernelError. */
 export function listAllChains(socket: NetlinkSocket): readonly Chain[] {
   const call = request({ call: "NFT_MSG_GETCHAIN", object: "chains", codec: chainAttributes, value: {} });
   return socket.dump(call, (message) => {
@@ -62,8 +59,8 @@ export function listAllChains(socket: NetlinkSocket): readonly Chain[] {
 }
 
 /**
- * Returns the rules of a table or of one chain, in their order. `maybe` receives the undecoded attributes of
- * each rule. If it returns false, the rule is skipped, which costs less than decoding it. Throws KernelError.
+ * Returns the rules of a table or a single chain, in order. `maybe` receives each rule's raw attributes and
+ * can return false to skip the rule without decoding it. Throws KernelError.
  */
 export function listRules(
   socket: NetlinkSocket,
@@ -85,10 +82,7 @@ export function listRules(
   );
 }
 
-/**
- * Returns all sets and maps of a table, also anonymous ones. Throws KernelError, ENOENT if the table does not
- * exist.
- */
+/** Returns a table's sets and maps, including anonymous ones. Throws KernelError (ENOENT if no table). */
 export function listSets(socket: NetlinkSocket, name: TableName): readonly NftSet[] {
   const call = request({
     call: "NFT_MSG_GETSET",
@@ -103,8 +97,8 @@ export function listSets(socket: NetlinkSocket, name: TableName): readonly NftSe
 }
 
 /**
- * Returns all elements of a set, in no particular order. `type` is the set's type. Throws KernelError, ENOENT
- * if the set does not exist. Throws RangeError if the elements do not fit `type`.
+ * Returns a set's elements in no particular order. Throws KernelError (ENOENT if the set doesn't exist), or
+ * RangeError if the elements don't match `type`.
  */
 export function listElements(socket: NetlinkSocket, name: SetName, type: SetType): readonly SetElement[] {
   const call = request({
@@ -120,15 +114,15 @@ export function listElements(socket: NetlinkSocket, name: SetName, type: SetType
       const { attributes } = splitNfgenmsg(message);
       return elementListAttributes.read(attributes).elements ?? [];
     },
-    // Packets change a dynamic set all the time, so no reading of it is whole.
+    // Traffic modifies dynamic sets constantly, so don't expect a consistent dump of one.
     (parts) => type.interval === true || type.dynamic === true || areDistinct(parts.flat()),
   );
   return elementsFromWire(type, found.flat());
 }
 
 /**
- * Whether no key occurs twice. The kernel enlarges the hash table of a set some time after it added many elements. If
- * this happens during a dump, the dump contains some elements twice and others not at all.
+ * Whether all keys are unique. After a bulk insert, the kernel resizes a set's hash table asynchronously, and
+ * a dump that overlaps the resize repeats some elements and misses others.
  */
 function areDistinct(elements: readonly ElementWire[]): boolean {
   const keys = elements.map(({ key }) => Buffer.from(key?.value ?? []).toString("latin1"));

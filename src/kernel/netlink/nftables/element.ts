@@ -30,16 +30,16 @@ import { commentOf, commentUserdata } from "./userdata.ts";
 
 /** An element of a set, map or verdict map. */
 export interface SetElement {
-  /** One part for each field of the key. "*" is the catch-all element, for keys without an element of their own. */
+  /** One part per key field, or "*" for the catch-all element, which matches all other keys. */
   readonly key: readonly KeyPart[] | "*";
-  /** For a map: one value for each field of the data, or the verdict. */
+  /** Maps only: one value per data field, or a verdict. */
   readonly data?: readonly FieldValue[] | Verdict;
   /** Lifetime in milliseconds. */
   readonly timeoutMs?: number;
   /** Remaining lifetime in milliseconds. Only present in elements that were read from the kernel. */
   readonly expiresInMs?: number;
   readonly comment?: string;
-  /** What the element's counter has counted. Only present in elements of dynamic sets that were read from the kernel. */
+  /** The element's packet counter. Only present on dynamic set elements read from the kernel. */
   readonly packets?: number;
 }
 
@@ -67,13 +67,13 @@ const elementAttributes = attributes({
   objectName: attribute(9, text),
 });
 
-/** Attributes of one list entry. In an interval set with a single field, an element takes two entries. */
+/** Attributes of one list entry. Single-field interval sets use two entries per element. */
 export type ElementWire = typeof elementAttributes extends Codec<infer T> ? T : never;
 
 /**
- * Encodes an element as list entries. In an interval set with a single field, an element has two entries: its
- * start and its end. In all other sets it has one. Throws RangeError, INVALID_ADDRESS or INVALID_PREFIX if
- * the element does not fit the set's type.
+ * Encodes an element as list entries: a start and an end entry for single-field interval sets, and one entry
+ * otherwise. Throws RangeError, INVALID_ADDRESS or INVALID_PREFIX if the element doesn't match the set's
+ * type.
  */
 export function elementToWire(type: SetType, element: SetElement): readonly ElementWire[] {
   const rest = {
@@ -87,17 +87,17 @@ export function elementToWire(type: SetType, element: SetElement): readonly Elem
   if (hasKeyEnds(type)) return [{ key: { value: bounds.low }, keyEnd: { value: bounds.high }, ...rest }];
   const end = successor(bounds.high);
   const begin = { key: { value: bounds.low }, ...rest };
-  // An interval that includes the highest value has no end entry, because no key follows it.
+  // An interval that extends to the maximum value has no end entry, because the end is exclusive.
   return end === undefined ? [begin] : [begin, { key: { value: end }, flags: NFT_SET_ELEM_INTERVAL_END }];
 }
 
-/** Writes the entries of {@link elementToWire} to a list of elements. Throws the same errors. */
+/** Appends an element to a list, with the same encoding and errors as {@link elementToWire}. */
 function writeElement(writer: Writer, type: SetType, element: SetElement): void {
   const { key, data, comment, timeoutMs } = element;
   const isPlain = key !== "*" && type.interval !== true && comment === undefined && timeoutMs === undefined;
   if (isPlain && (data === undefined || isList(data))) {
-    // Fast path for plain elements, of which a set may have thousands. It writes the same bytes without
-    // creating an object for each attribute.
+    // Fast path for plain elements, which can number in the thousands. Produces the same bytes without
+    // allocating an object per attribute.
     const start = beginAttribute(writer, listEntry, true);
     writeValue(writer, keyNumber, type.key, singles(key));
     if (data !== undefined) writeValue(writer, dataNumber, dataFields(type), data);
@@ -108,7 +108,7 @@ function writeElement(writer: Writer, type: SetType, element: SetElement): void 
     writeAttribute(writer, listEntry, true, () => elementAttributes.write(writer, wire));
 }
 
-/** Attribute number NFTA_LIST_ELEM: one entry of a list. */
+/** NFTA_LIST_ELEM, the attribute type of a list entry. */
 const listEntry = 1;
 
 function writeValue(
@@ -163,7 +163,7 @@ function boundsOfKey(fields: readonly FieldType[], parts: readonly KeyPart[]): B
   return { low, high };
 }
 
-/** Decodes the dumped entries of a set. Joins the start and end entries of an interval to one element. */
+/** Decodes a set dump, merging each interval's start and end entries into one element. */
 export function elementsFromWire(type: SetType, dumped: readonly ElementWire[]): readonly SetElement[] {
   const pairs = type.interval && !hasKeyEnds(type);
   return pairs ? pairedElements(type, dumped) : dumped.map((wire) => elementFromWire(type, wire));
@@ -224,7 +224,7 @@ function packetsOf(expression: Uint8Array): number | undefined {
     const inner = elementExpression.read(Buffer.from(expression));
     return inner.kind === "counter" ? Number(inner.packets ?? 0) : undefined;
   } catch (error) {
-    if (error instanceof RangeError) return undefined; // another program's set may have any expression
+    if (error instanceof RangeError) return undefined; // third-party sets can use any expression
     throw error;
   }
 }
@@ -236,12 +236,12 @@ function dataFromWire(type: SetType, wire: ElementWire["data"]): SetElement["dat
   return decodeFields(type.data, wire.value);
 }
 
-/** Maximum length of one list of elements, in bytes. The length of an attribute has only 16 bits. */
+/** Maximum size in bytes of one element list, since attribute lengths are limited to 16 bits. */
 const listMaximum = 60_000;
 
 /**
- * Codec for a list of elements. Reading ignores the attribute numbers of the entries, as the kernel does,
- * because libnftnl counts the entries up from 1.
+ * Codec for an element list. Like the kernel, it ignores each entry's attribute type when decoding, because
+ * libnftnl numbers the entries sequentially from 1.
  */
 const elementList: Codec<readonly ElementWire[]> = {
   write: attributeList(listEntry, elementAttributes, { nested: true }).write,
@@ -257,24 +257,23 @@ const listAttributes = <T>(elements: Codec<T>) =>
     elements: nested(3, elements),
   });
 
-/** Codec for the attributes of a message with set elements. */
+/** Codec for set element messages. */
 export const elementListAttributes = listAttributes(elementList);
 
-/** The same codec for a list that is already encoded. */
+/** Codec for set element messages whose element list is already encoded. */
 const encodedListAttributes = listAttributes(bytes);
 
 type Wire = typeof encodedListAttributes extends Codec<infer T> ? T : never;
 
-/** Options of {@link addElements}. */
 export interface AddElementsOptions extends CreateOptions {
-  /** Id of the set, if the same batch creates it. */
+  /** The set's ID, if it is created in the same batch. */
   readonly setId?: number;
 }
 
 /**
- * Returns the changes that add elements to a set, in as many messages as necessary. An element that exists
- * with the same data is no error unless `exclusive` is set. If it exists with other data, the commit fails
- * with EEXIST. Throws RangeError, INVALID_ADDRESS or INVALID_PREFIX if an element does not fit the type.
+ * Builds the changes that add elements to a set, split across messages as needed. Re-adding an identical
+ * element succeeds unless `exclusive` is set; re-adding it with different data fails with EEXIST. Throws
+ * RangeError, INVALID_ADDRESS or INVALID_PREFIX if an element doesn't match the type.
  */
 export function addElements(
   name: SetName,
@@ -287,8 +286,8 @@ export function addElements(
 }
 
 /**
- * Returns the changes that delete the elements with the same keys; their data is ignored. The commit fails
- * with ENOENT if an element does not exist, unless `ifExists` is set.
+ * Builds the changes that delete elements by key, ignoring their data. The commit fails with ENOENT if an
+ * element doesn't exist, unless `ifExists` is set.
  */
 export function deleteElements(
   name: SetName,
@@ -301,7 +300,7 @@ export function deleteElements(
   return messages(call, name, type, keys, { flags: 0, setId: undefined });
 }
 
-/** Returns the change that deletes all elements of a set. */
+/** Builds a change that deletes all elements from a set. */
 export function flushSet(name: SetName): readonly Change[] {
   const value = { table: name.table, set: name.set };
   return [elementRequest("NFT_MSG_DELSETELEM", name, value, 0, describeElements(name))];
@@ -319,7 +318,7 @@ function elementRequest(
   return request({ call, family: name.family, flags, object, codec: encodedListAttributes, value });
 }
 
-/** Elements of one message. `entries` is their encoding, and `starts` has the offset of each element in `entries`. */
+/** The elements in one message. `starts` holds each element's offset in the encoded `entries`. */
 interface Chunk {
   readonly elements: readonly SetElement[];
   readonly starts: readonly number[];
@@ -340,7 +339,7 @@ function messages(
   });
 }
 
-/** Splits elements into groups that fit into one message each. */
+/** Splits elements into chunks that each fit in one message. */
 function chunks(type: SetType, elements: readonly SetElement[]): readonly Chunk[] {
   const writer = new Writer();
   const found: Chunk[] = [];
@@ -366,7 +365,7 @@ function chunks(type: SetType, elements: readonly SetElement[]): readonly Chunk[
   return found;
 }
 
-/** For errors: names the element at a byte offset of the message, such as `element 10.0.0.1 . tcp . 80 of set ...`. */
+/** Names the element at a message offset for errors, e.g. `element 10.0.0.1 . tcp . 80 of set ...`. */
 function elementAt(name: SetName, change: Change, chunk: Chunk, offset: number): string | undefined {
   const writer = new Writer();
   change.body(writer);
@@ -384,8 +383,8 @@ function keyText({ key }: SetElement): string {
 }
 
 /**
- * Sorts elements by the bytes of their keys, with "*" first. Sets have no order, but definitions need one to
- * be comparable. Throws RangeError, INVALID_ADDRESS or INVALID_PREFIX if an element does not fit the type.
+ * Sorts elements by encoded key, with "*" first. Sets are unordered, but comparing definitions requires a
+ * canonical order. Throws RangeError, INVALID_ADDRESS or INVALID_PREFIX if an element doesn't match the type.
  */
 export function sortElements(type: SetType, elements: readonly SetElement[]): readonly SetElement[] {
   return elements

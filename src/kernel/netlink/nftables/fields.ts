@@ -8,26 +8,26 @@ import {
   type FieldValue,
 } from "./datatypes.ts";
 
-/** An integer of `integer` bits, at most 48. It is in network order unless `order` is "host". */
+/** An integer field. `integer` is its width in bits, up to 48. Defaults to network byte order. */
 export interface IntegerField {
   readonly integer: number;
   readonly order?: "host";
 }
 
-/** `raw` bytes of unknown meaning, as in a set of another program. Their value is hexadecimal text. */
+/** An opaque field of `raw` bytes, such as in a third-party set. Values are hex strings. */
 export interface RawField {
   readonly raw: number;
 }
 
-/** Type of one field of a key or of a map's data. */
+/** The type of one field in a set key or map value. */
 export type FieldType = DatatypeName | IntegerField | RawField;
 
-/** nft gives the number 0 to no type. A set gets it if nft need not know the set's type. */
+/** nft doesn't assign type ID 0, so we use it for sets whose type nft doesn't need to know. */
 const rawId = 0;
 const integerId = 4;
 const maximumIntegerBytes = 6;
 
-/** Returns the properties of a field's type. Throws RangeError for an integer of an invalid size. */
+/** Resolves a field type to its Datatype. Throws RangeError for an invalid integer width. */
 export function fieldDatatype(type: FieldType): Datatype {
   if (typeof type === "string") return datatypes[type];
   if ("raw" in type) return { id: rawId, size: type.raw, order: "network", codec: rawCodec(type.raw) };
@@ -38,7 +38,7 @@ export function fieldDatatype(type: FieldType): Datatype {
   return { id: integerId, size, order, codec: integerCodec(size, order) };
 }
 
-/** Returns the field type with nft's number `id` and `size` bytes. Returns undefined if there is none. */
+/** Returns the field type with the given nft type ID and byte size, if there is one. */
 function fieldFromId(id: number, size: number, order: "network" | "host"): FieldType | undefined {
   if (id === integerId && size <= maximumIntegerBytes)
     return order === "host" ? { integer: size * 8, order } : { integer: size * 8 };
@@ -46,12 +46,11 @@ function fieldFromId(id: number, size: number, order: "network" | "host"): Field
   return name !== undefined && datatypes[name].size === size ? name : undefined;
 }
 
-/** Encodes a value. Throws RangeError if the field cannot hold it, INVALID_ADDRESS for a malformed address. */
+/** Encodes a value. Throws RangeError if it is out of range, or INVALID_ADDRESS for a bad address. */
 export function encodeField(type: FieldType, value: FieldValue): Buffer {
   return bytesWith(fieldDatatype(type).codec, value);
 }
 
-/** Decodes a value. */
 export function decodeField(type: FieldType, bytes: Buffer): FieldValue {
   return fieldDatatype(type).codec.read(bytes);
 }
@@ -84,43 +83,43 @@ function integerCodec(size: number, order: "network" | "host"): Codec<FieldValue
 
 const hostIsLittle = new Uint8Array(Uint16Array.of(1).buffer)[0] === 1;
 
-/** nft packs the type numbers of a concatenation into one, six bits each (nftables: include/datatype.h, TYPE_BITS). */
+/** nft packs a concatenation's type IDs at six bits each (nftables: include/datatype.h, TYPE_BITS). */
 const idBits = 6;
 const idMask = (1 << idBits) - 1;
 
-/** Returns the bytes that a field takes. In a concatenation, each field is padded to a multiple of four bytes. */
+/** Returns a field's encoded size. Fields in a concatenation are padded to a multiple of four bytes. */
 function partSize(fields: readonly FieldType[], field: FieldType): number {
   const { size } = fieldDatatype(field);
   return fields.length === 1 ? size : (size + 3) & ~3;
 }
 
-/** Returns the length in bytes of a key, or of a map's data, with these fields. */
+/** Returns the encoded size in bytes of a key or map value with these fields. */
 export function lengthOfFields(fields: readonly FieldType[]): number {
   return fields.reduce((sum, field) => sum + partSize(fields, field), 0);
 }
 
-/** Returns the length of each field in bytes, without padding. NFTA_SET_DESC_CONCAT contains these lengths. */
+/** Returns each field's unpadded length in bytes, as used in NFTA_SET_DESC_CONCAT. */
 export function partLengths(fields: readonly FieldType[]): readonly number[] {
   return fields.map((field) => fieldDatatype(field).size);
 }
 
-/** Returns nft's type number for a key: the number of its only field, or the packed numbers of all fields. */
+/** Returns the nft type ID for a key, packing the field IDs together if it is a concatenation. */
 export function typeIdOf(fields: readonly FieldType[]): number {
   return fields.reduce((id, field) => ((id << idBits) | fieldDatatype(field).id) >>> 0, 0);
 }
 
-/** Type information in the dump of a set, for its key or its data. */
+/** Key or data type information from a set dump. */
 export interface DumpedType {
   readonly id: number;
   /** In bytes. */
   readonly length: number;
   /** Byte order of a single integer, if nft stored it in the userdata. */
   readonly order?: "network" | "host" | undefined;
-  /** Type of each field that is an integer, if the set has a `typeof` declaration. */
+  /** The types of the integer fields, if the set was declared with `typeof`. */
   readonly integers?: readonly (FieldType | undefined)[] | undefined;
 }
 
-/** Returns the fields of a dumped set. Returns one raw field if their types are unknown. */
+/** Returns the field types of a dumped set, falling back to a single raw field if they are unknown. */
 export function fieldsOf(dumped: DumpedType): readonly FieldType[] {
   const ids = splitId(dumped.id);
   if (ids.length <= 1) {
@@ -139,7 +138,7 @@ function splitId(id: number): readonly number[] {
   return ids;
 }
 
-/** Returns the data type with this number. Returns undefined for an integer, whose size the number does not tell. */
+/** Looks up a fixed-size data type by ID. Returns undefined for integers, whose ID implies no size. */
 function sized(id: number): FieldType | undefined {
   for (const size of [1, 2, 4, 6, 16]) {
     const field = fieldFromId(id, size, "network");
@@ -148,7 +147,7 @@ function sized(id: number): FieldType | undefined {
   return undefined;
 }
 
-/** Writes a key in the format of {@link encodeFields}. Throws the same errors. */
+/** Like {@link encodeFields}, but appends to `writer`. */
 export function writeFields(
   writer: Writer,
   fields: readonly FieldType[],
@@ -161,7 +160,7 @@ export function writeFields(
   for (let i = 0; i < fields.length; i++) {
     const field = fields[i];
     const value = values[i];
-    if (field === undefined || value === undefined) continue; // only for the compiler: both lists are complete
+    if (field === undefined || value === undefined) continue; // unreachable; narrows the types
     const { codec, size } = fieldDatatype(field);
     codec.write(writer, value);
     if (fields.length > 1) writer.zeros(-size & 3);
@@ -169,9 +168,8 @@ export function writeFields(
 }
 
 /**
- * Encodes a key in the kernel's format: one field after the other, in a concatenation each padded with zeros.
- * Throws RangeError if the number of values is wrong, or if a field cannot hold its value. Throws
- * INVALID_ADDRESS for a malformed address.
+ * Encodes a key in the kernel's format, zero-padding each field of a concatenation. Throws RangeError if the
+ * number of values is wrong or a value is out of range, or INVALID_ADDRESS for a malformed address.
  */
 export function encodeFields(fields: readonly FieldType[], values: readonly FieldValue[]): Buffer {
   return bytesWith({ write: (writer) => writeFields(writer, fields, values) }, undefined);
@@ -182,10 +180,7 @@ export function decodeFields(fields: readonly FieldType[], bytes: Uint8Array): r
   return splitFields(fields, bytes).map(({ field, bytes }) => decodeField(field, bytes));
 }
 
-/**
- * Splits a key into its fields, without their padding. The parts share the memory of `bytes`. Throws
- * RangeError if `bytes` is too short.
- */
+/** Splits a key into an unpadded view of `bytes` per field. Throws RangeError if `bytes` is too short. */
 export function splitFields(fields: readonly FieldType[], bytes: Uint8Array) {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   let at = 0;

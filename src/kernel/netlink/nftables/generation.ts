@@ -6,15 +6,15 @@ import { messageType, request } from "./protocol.ts";
 
 const newGeneration = messageType("NFT_MSG_NEWGEN");
 
-/** Version of a network namespace's rule set. Every transaction raises `id`. */
+/** The version of a network namespace's ruleset. Every transaction increments `id`. */
 export interface Generation {
   readonly id: number;
   /**
-   * Id of the thread that asked. In a notification, id of the thread that committed the transaction. The id
-   * is the one of the initial PID namespace, whatever the reader's PID namespace is.
+   * ID of the requesting thread or, in a notification, of the thread that committed the transaction. Always
+   * relative to the initial PID namespace.
    */
   readonly pid: number;
-  /** Name of that thread, at most 15 bytes: `nft`, `iptables`. */
+  /** The thread's name, up to 15 bytes, such as `nft` or `iptables`. */
   readonly process: string;
 }
 
@@ -25,14 +25,14 @@ export const generationAttributes = attributes({
   process: attribute(3, text),
 });
 
-/** Builds a {@link Generation} from the attributes of a message. */
+/** Decodes a {@link Generation} from message attributes. */
 export function generationFromWire(wire: typeof generationAttributes extends Codec<infer T> ? T : never) {
   return { id: wire.id ?? 0, pid: wire.pid ?? 0, process: wire.process ?? "" } satisfies Generation;
 }
 
 /**
- * Returns the current generation of the namespace's rule set. Its `pid` is the calling thread's id in the
- * initial PID namespace. Throws KernelError.
+ * Returns the current ruleset generation. Its `pid` is the calling thread's ID in the initial PID namespace.
+ * Throws KernelError.
  */
 export function askGeneration(socket: NetlinkSocket): Generation {
   const call = request({
@@ -49,22 +49,19 @@ export function askGeneration(socket: NetlinkSocket): Generation {
   return generationFromWire(read ?? {});
 }
 
-/** Returns the number of the current generation of the namespace's rule set. Throws KernelError. */
+/** Returns the current ruleset generation ID. Throws KernelError. */
 export function getGeneration(socket: NetlinkSocket): number {
   return askGeneration(socket).id;
 }
 
-/** Describes a filter for the group NFNLGRP_NFTABLES that drops all transactions of one thread. */
+/** Filter spec that drops the NFNLGRP_NFTABLES notifications caused by a given thread. */
 export interface GenerationsFilter {
   readonly filter: "generations";
-  /** Id of the thread in the initial PID namespace; see {@link askGeneration}. */
+  /** Thread ID in the initial PID namespace; see {@link askGeneration}. */
   readonly exceptThread: number;
 }
 
-/**
- * Holds back the notifications of a transaction until the kernel reports which thread committed it. The
- * kernel does so in the last notification of the transaction.
- */
+/** Buffers a transaction's notifications until the final one identifies the thread that committed it. */
 export class GenerationFilter {
   readonly #exceptThread: number;
   #held: Uint8Array[] = [];

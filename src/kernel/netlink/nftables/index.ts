@@ -1,9 +1,9 @@
 /**
- * Reads and changes nftables over netlink. Tables are plain data that can be written, read back and compared.
- * Rules consist of clauses that follow nft's syntax. Sets and maps have typed elements. Changes are committed
- * in transactions.
+ * Netlink client for nftables. Tables are plain data that can be written, read back and compared. Rules are
+ * built from clauses that mirror nft syntax, sets and maps have typed elements, and all changes are
+ * transactional.
  *
- * Names that begin with NFT_ or NFTA_ come from include/uapi/linux/netfilter/nf_tables.h.
+ * NFT_* and NFTA_* names come from include/uapi/linux/netfilter/nf_tables.h.
  *
  * @module
  */

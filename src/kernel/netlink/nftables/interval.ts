@@ -4,19 +4,19 @@ import { type FieldValue, inetProtocols } from "./datatypes.ts";
 import { decodeField, encodeField, type FieldType } from "./fields.ts";
 import type { SetType } from "./set.ts";
 
-/** All values from `from` to `to`, including both. */
+/** An inclusive range of field values. */
 export interface FieldRange {
   readonly from: FieldValue;
   readonly to: FieldValue;
 }
 
 /**
- * One field of an element's key: a value or, in an interval set, also a prefix ("10.0.0.0/8") or a range.
- * Keys that are read from the kernel have the shortest form: a value, otherwise a prefix, otherwise a range.
+ * One field of an element's key. Interval sets also allow a prefix ("10.0.0.0/8") or a range. Keys read from
+ * the kernel use the simplest form possible: a single value, then a prefix, then a range.
  */
 export type KeyPart = FieldValue | FieldRange;
 
-/** Lowest and highest value of a key part, as bytes. */
+/** The encoded lower and upper bounds of a key part. */
 export interface Bounds {
   readonly low: Buffer;
   readonly high: Buffer;
@@ -25,8 +25,8 @@ export interface Bounds {
 const isAddress = (type: FieldType) => type === "ipv4_addr" || type === "ipv6_addr";
 
 /**
- * Returns the bounds of a key part. Throws RangeError if the range is empty or the field cannot hold a value.
- * Throws INVALID_ADDRESS or INVALID_PREFIX for malformed text.
+ * Returns the bounds of a key part. Throws RangeError for an empty range or out-of-range value, or
+ * INVALID_ADDRESS or INVALID_PREFIX for a malformed string.
  */
 export function boundsOf(type: FieldType, part: KeyPart): Bounds {
   if (typeof part === "object") {
@@ -49,7 +49,7 @@ function prefixBounds(type: FieldType, text: string): Bounds {
   return { low, high };
 }
 
-/** Returns the shortest form of the interval between two bounds. */
+/** Converts bounds to the simplest equivalent key part: a value, prefix or range. */
 export function partOf(type: FieldType, { low, high }: Bounds): KeyPart {
   if (low.equals(high)) return decodeField(type, low);
   if (isAddress(type)) {
@@ -59,7 +59,7 @@ export function partOf(type: FieldType, { low, high }: Bounds): KeyPart {
   return { from: decodeField(type, low), to: decodeField(type, high) };
 }
 
-/** Returns the length of the prefix with exactly these bounds, in bits. Returns undefined if there is none. */
+/** Returns the prefix length if the bounds form an exact CIDR block, or undefined otherwise. */
 function prefixLength(low: Buffer, high: Buffer): number | undefined {
   const lowest = addressFromBytes(low);
   const bits = bitsOf(familyOf(lowest));
@@ -74,7 +74,7 @@ function bitAt(bytes: Buffer, bit: number): number {
   return ((bytes[bit >> 3] ?? 0) >> (7 - (bit & 7))) & 1;
 }
 
-/** Returns the next higher value. Returns undefined after the highest value. */
+/** Returns a big-endian value plus one, or undefined on overflow. */
 export function successor(bytes: Buffer): Buffer | undefined {
   const next = Buffer.from(bytes);
   for (let i = next.length - 1; i >= 0; i--) {
@@ -84,7 +84,7 @@ export function successor(bytes: Buffer): Buffer | undefined {
   return undefined;
 }
 
-/** Returns the next lower value. */
+/** Returns a big-endian value minus one. */
 export function predecessor(bytes: Buffer): Buffer {
   const previous = Buffer.from(bytes);
   for (let i = previous.length - 1; i >= 0; i--) {
@@ -95,9 +95,9 @@ export function predecessor(bytes: Buffer): Buffer {
 }
 
 /**
- * Converts a key to the form in which it is read back from the kernel. "10.0.0.1/32" becomes "10.0.0.1". A
- * range that is a prefix becomes the prefix. The number of a protocol becomes its name. Throws RangeError,
- * INVALID_ADDRESS or INVALID_PREFIX if the key does not fit the type.
+ * Normalizes a key to the form it has when read back from the kernel: "10.0.0.1/32" becomes "10.0.0.1",
+ * aligned ranges become prefixes, and protocol numbers become names. Throws RangeError, INVALID_ADDRESS or
+ * INVALID_PREFIX if the key doesn't match the type.
  */
 export function normalKey(type: SetType, key: readonly KeyPart[] | "*"): readonly KeyPart[] | "*" {
   if (key === "*") return key;
@@ -107,8 +107,8 @@ export function normalKey(type: SetType, key: readonly KeyPart[] | "*"): readonl
 }
 
 /**
- * Converts a map's data to the form in which it is read back from the kernel. Throws RangeError or
- * INVALID_ADDRESS if the data does not fit the type.
+ * Normalizes map data to the form it has when read back from the kernel. Throws RangeError or INVALID_ADDRESS
+ * if the data doesn't match the type.
  */
 export function normalData(
   { data: fields }: SetType,
@@ -129,7 +129,7 @@ function isPrefix(part: FieldValue): boolean {
 }
 
 function normalValue(field: FieldType | undefined, value: FieldValue): FieldValue {
-  // Fast path: most values already have their final form.
+  // Fast path: most values are already normalized.
   if (field === undefined || field === "ifname" || field === "inet_service") return value;
   if (field === "inet_proto" && Object.hasOwn(inetProtocols, value)) return value;
   return decodeField(field, encodeField(field, value));

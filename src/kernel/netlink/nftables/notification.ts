@@ -16,10 +16,7 @@ import { type Rule, ruleAttributes, ruleFromWire } from "./rule.ts";
 import { type NftSet, type SetName, type SetType, setAttributes, setFromWire } from "./set.ts";
 import { type Table, tableAttributes, tableFromWire } from "./table.ts";
 
-/**
- * Message from the group NFNLGRP_NFTABLES. The kernel reports every change of a transaction, and then the
- * generation that the transaction created.
- */
+/** An NFNLGRP_NFTABLES event. The kernel sends one per change in a transaction, then the new generation. */
 export type Notification =
   | { readonly event: "new-table" | "delete-table"; readonly table: Table }
   | { readonly event: "new-chain" | "delete-chain"; readonly chain: Chain }
@@ -28,7 +25,7 @@ export type Notification =
   | {
       readonly event: "new-elements" | "delete-elements";
       readonly set: SetName;
-      /** Decodes the elements. The notification does not contain the type of the set, so the caller passes it. */
+      /** Decodes the elements. The caller supplies the set type, which the notification doesn't include. */
       readonly elements: (type: SetType) => readonly SetElement[];
     }
   | { readonly event: "generation"; readonly generation: Generation };
@@ -70,8 +67,8 @@ const decoders: Readonly<Partial<Record<MessageName, Decoder>>> = {
 };
 
 /**
- * Decodes a message from the group NFNLGRP_NFTABLES. Returns undefined for messages that are not modelled:
- * stateful objects, flow tables, traces, and chains whose family or hook is newer than this library.
+ * Decodes an NFNLGRP_NFTABLES message. Returns undefined for unsupported messages: stateful objects,
+ * flowtables, traces, and chains with an unknown family or hook.
  */
 export function decodeNotification(message: NetlinkMessage): Notification | undefined {
   const name = messageName(message.type);
@@ -87,12 +84,12 @@ export function decodeNotification(message: NetlinkMessage): Notification | unde
   }
 }
 
-/** The table that a notification concerns, and the kind of object that changed. */
+/** The table that a notification refers to, and the kind of object that changed. */
 export interface TouchedTable extends TableName {
   readonly what: "table" | "chain" | "rule" | "set" | "elements" | "other";
 }
 
-/** Kind of object that each message reports. */
+/** Maps message types to the kind of object they describe. */
 const parts: Readonly<Partial<Record<MessageName, TouchedTable["what"]>>> = {
   NFT_MSG_NEWTABLE: "table",
   NFT_MSG_DELTABLE: "table",
@@ -110,9 +107,8 @@ const parts: Readonly<Partial<Record<MessageName, TouchedTable["what"]>>> = {
 const inTable = attributes({ table: attribute(1, text) });
 
 /**
- * Returns the table that a message from the group NFNLGRP_NFTABLES concerns. Costs less than
- * {@link decodeNotification}. Returns undefined if the message concerns no table, or if the table's family is
- * newer than this library.
+ * Returns the table that an NFNLGRP_NFTABLES message refers to, which is cheaper than a full
+ * {@link decodeNotification}. Returns undefined if there is no table or its family is unknown.
  */
 export function notifiedTable(message: NetlinkMessage): TouchedTable | undefined {
   const name = messageName(message.type);

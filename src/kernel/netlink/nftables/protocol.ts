@@ -1,7 +1,7 @@
 import { type NetlinkRequest, NLM_F_REQUEST, withNfgenmsg } from "../message.ts";
 import type { Codec } from "../wire.ts";
 
-/** Address family of a table, by nft's name. The numbers are NFPROTO_* in include/uapi/linux/netfilter.h. */
+/** A table's address family as named by nft. Maps to NFPROTO_* in include/uapi/linux/netfilter.h. */
 export type TableFamily = "inet" | "ip" | "arp" | "netdev" | "bridge" | "ip6";
 
 const numbers: Readonly<Record<TableFamily, number>> = {
@@ -18,22 +18,22 @@ function familyNumber(family: TableFamily): number {
   return numbers[family];
 }
 
-/** Returns the family with an NFPROTO_* number. Throws RangeError if no table can have that family. */
+/** Converts an NFPROTO_* value to a family. Throws RangeError if it isn't a valid table family. */
 export function familyFromNumber(number: number): TableFamily {
   for (const family of Object.keys(numbers) as TableFamily[]) // Object.keys returns string[]
     if (numbers[family] === number) return family;
   throw new RangeError(`unknown table family ${number}`);
 }
 
-/** Subsystem number of nftables in nfnetlink, from include/uapi/linux/netfilter/nfnetlink.h. */
+/** The nfnetlink subsystem ID for nftables, from include/uapi/linux/netfilter/nfnetlink.h. */
 export const NFNL_SUBSYS_NFTABLES = 10;
 const NFNL_MSG_BATCH_BEGIN = 16;
 const NFNL_MSG_BATCH_END = 17;
 
-/** Multicast group to which the kernel reports changes of nftables. */
+/** Multicast group for nftables change notifications. */
 export const NFNLGRP_NFTABLES = 7;
 
-/** Message numbers: enum nf_tables_msg_types. */
+/** Values of enum nf_tables_msg_types. */
 export const messageTypes = {
   NFT_MSG_NEWTABLE: 0,
   NFT_MSG_GETTABLE: 1,
@@ -59,7 +59,7 @@ export const messageTypes = {
   NFT_MSG_DESTROYSETELEM: 30,
 } as const;
 
-/** The kernel's name of an nftables message. */
+/** The symbolic name of an nftables message type. */
 export type MessageName = keyof typeof messageTypes;
 
 const namesByType = new Map(
@@ -72,10 +72,7 @@ export function messageType(name: MessageName): number {
   return (NFNL_SUBSYS_NFTABLES << 8) | messageTypes[name];
 }
 
-/**
- * Returns the name of the message with an nlmsghdr type. Returns undefined for a type of another subsystem,
- * and for a message that is not in {@link messageTypes}.
- */
+/** Maps an nlmsghdr type to its name in {@link messageTypes}, or undefined for any other message. */
 export function messageName(type: number): MessageName | undefined {
   if (type >> 8 !== NFNL_SUBSYS_NFTABLES) return undefined;
   const low = type & 0xff;
@@ -89,18 +86,17 @@ export interface TableName {
   readonly table: string;
 }
 
-/** Names a table or an object in a table, for errors: `chain inet weft forward`. */
+/** Formats an object's name for error messages, such as `chain inet weft forward`. */
 export function describe(what: string, { family, table }: TableName, ...rest: readonly string[]): string {
   return [what, family, table, ...rest].join(" ");
 }
 
-/** Parameters of {@link request}. */
 export interface RequestInit<T> {
   readonly call: MessageName;
-  /** NFPROTO_UNSPEC when absent. */
+  /** Defaults to NFPROTO_UNSPEC. */
   readonly family?: TableFamily | undefined;
   readonly flags?: number;
-  /** Name of the affected object, for errors: `chain inet weft forward`. */
+  /** The target object for error messages, such as `chain inet weft forward`. */
   readonly object: string;
   readonly codec: Codec<T>;
   readonly value: T;
@@ -118,7 +114,7 @@ export function request<T>(init: RequestInit<T>): NetlinkRequest {
   };
 }
 
-/** Builds the first or last message of a batch. `codec` encodes its attributes. */
+/** Builds a batch begin or end message. `codec` encodes its attributes. */
 export function batchEnd<T>(
   which: "begin" | "end",
   object: string,

@@ -1,4 +1,5 @@
-// Describes a rule of another program in about the words of nft, so that a user finds it in `nft list ruleset` or `iptables -S`.
+// Formats third-party rules in approximate nft syntax, so that users can find them in the output of `nft list
+// ruleset` or `iptables -S`.
 
 import { attribute, attributes } from "../attributes.ts";
 import { bytes, readU16, text } from "../wire.ts";
@@ -11,18 +12,18 @@ import type { KeyPart } from "./interval.ts";
 import type { Rule } from "./rule.ts";
 import { ctTypes, headerFields, metaTypes } from "./rules/field-types.ts";
 
-/** What a register holds. */
+/** Describes the value loaded into a register. */
 interface Loaded {
   readonly name: string;
   readonly type: FieldType;
-  /** The bits that count. */
+  /** Bitmask applied to the value. */
   readonly mask?: Buffer;
 }
 
-/** Returns the elements of a set that has no name of its own. */
+/** Returns the elements of an anonymous set. */
 export type ElementsOf = (set: string) => readonly SetElement[];
 
-/** Returns a rule as text. A part that this function does not know appears by its name, in angle brackets. */
+/** Formats a rule. Unsupported expressions are shown by name in angle brackets. */
 export function ruleText(
   { expressions, comment }: Pick<Rule, "expressions" | "comment">,
   elementsOf: ElementsOf,
@@ -31,12 +32,12 @@ export function ruleText(
   const words = expressions.flatMap((expression) => {
     const loaded = load(expression, registers);
     if (loaded === undefined) return wordsOf(expression, registers, elementsOf);
-    // A load into the next registers adds a field to a key.
+    // A load into register 0 starts a new key; loads into later registers extend a concatenation.
     if (loaded.into === 0) registers.clear();
     registers.set(loaded.into, loaded);
     return [];
   });
-  // As nft does, two comparisons become a range, and a port names its protocol.
+  // Like nft, merge paired comparisons into a range and fold the protocol into port matches.
   const all = words
     .join(" ")
     .replace(/(\S+ \S+) >= (\S+) \1 <= (\S+)/g, "$1 $2-$3")
@@ -78,7 +79,7 @@ function load(
 
 const unknownValue: Loaded = { name: "<value>", type: { integer: 32, order: "host" } };
 
-/** A rule loads only the first bytes of an address if it compares a subnet. */
+/** Identifies the header field being loaded. Subnet matches may load only an address's leading bytes. */
 function headerField({ base, offset, length }: PayloadLoad): Loaded {
   const fits = Object.entries(headerFields).filter(
     ([, field]) => field.base === base && field.offset === offset,
@@ -172,7 +173,7 @@ function isAddress(type: FieldType): boolean {
   return type === "ipv4_addr" || type === "ipv6_addr";
 }
 
-/** How many elements of a set the text shows. */
+/** Maximum number of set elements to display. */
 const mostElements = 8;
 
 function setText(elements: readonly SetElement[]): string {
@@ -182,10 +183,10 @@ function setText(elements: readonly SetElement[]): string {
   return `{ ${[...shown, ...(keys.length === 0 || keys.length > mostElements ? ["…"] : [])].join(", ")} }`;
 }
 
-/** NFTA_MATCH_* and NFTA_TARGET_* of include/uapi/linux/netfilter/nf_tables_compat.h. */
+/** NFTA_MATCH_* and NFTA_TARGET_* from include/uapi/linux/netfilter/nf_tables_compat.h. */
 const extensionAttributes = attributes({ name: attribute(1, text), info: attribute(3, bytes) });
 
-/** iptables-nft keeps some parts of a rule in the structs of iptables: xt_tcp and xt_udp, xt_multiport_v1, and xt_comment_info. */
+/** Formats iptables-nft extensions, decoding xt_tcp, xt_udp, xt_multiport_v1 and xt_comment_info. */
 function iptablesText({ name: kind, bytes: hex = "" }: UnknownExpression): string {
   if (kind !== "match" && kind !== "target") return `<${kind}>`;
   const { name = "", info = [] } = extensionAttributes.read(Buffer.from(hex, "hex"));

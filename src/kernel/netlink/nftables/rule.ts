@@ -11,22 +11,22 @@ import { describe, type MessageName, request, type TableFamily, type TableName }
 import { type SetType, setRequest } from "./set.ts";
 import { commentOf, commentUserdata } from "./userdata.ts";
 
-/** A lookup in an anonymous set, which belongs to the rule and is deleted with it: `tcp dport { 80, 443 }`. */
+/** A lookup in an anonymous set, as in `tcp dport { 80, 443 }`. The set is deleted with its rule. */
 export interface AnonymousLookup {
   readonly kind: "lookup-anonymous";
-  /** A size is not part of the definition, because the set never grows. */
+  /** Omits `size`, because an anonymous set never grows. */
   readonly type: Pick<SetType, "key" | "data" | "interval">;
-  /** Sorted by the bytes of their keys; see {@link sortElements}. */
+  /** Sorted by encoded key; see {@link sortElements}. */
   readonly elements: readonly SetElement[];
   readonly from: Register;
   readonly into?: Register;
   readonly inverted?: true;
 }
 
-/** One step of a rule in a definition. */
+/** One step in a rule definition. */
 export type RuleStep = Expression | AnonymousLookup;
 
-/** Steps and comment of a rule, without its handle. */
+/** A rule's steps and comment, without the kernel-assigned handle. */
 export interface RuleDefinition {
   readonly steps: readonly RuleStep[];
   readonly comment?: string;
@@ -34,7 +34,7 @@ export interface RuleDefinition {
 
 /** A rule as the kernel reports it. */
 export interface Rule extends ChainName {
-  /** Identifies the rule when it is replaced or deleted. Unique in the table and never reused. */
+  /** ID used to replace or delete the rule. Unique within the table and never reused. */
   readonly handle: bigint;
   /** Handle of the previous rule in the chain. */
   readonly position?: bigint;
@@ -55,7 +55,7 @@ export const ruleAttributes = attributes({
 
 type Wire = typeof ruleAttributes extends Codec<infer T> ? T : never;
 
-/** Builds a {@link Rule} from the attributes of a message. */
+/** Decodes a {@link Rule} from message attributes. */
 export function ruleFromWire(family: TableFamily, wire: Wire): Rule {
   return {
     family,
@@ -67,7 +67,7 @@ export function ruleFromWire(family: TableFamily, wire: Wire): Rule {
   };
 }
 
-/** Position of a new rule: first in the chain, or next to the rule with a handle. Absent for the end of the chain. */
+/** Where to insert a rule: at the start of the chain or next to a given handle. Omit to append. */
 export type RulePlace = "first" | { readonly after: bigint } | { readonly before: bigint };
 
 /** Identifies a rule. */
@@ -78,7 +78,7 @@ export interface RuleName extends ChainName {
 const describeRules = (name: ChainName) => describe("rule in chain", name, name.chain);
 const describeRule = (name: RuleName) => describe("rule", name, name.chain, `handle ${name.handle}`);
 
-/** Returns the changes that add a rule, after the changes that create its anonymous sets. */
+/** Builds the changes that create a rule's anonymous sets and then add the rule. */
 export function addRule(chain: ChainName, rule: RuleDefinition, place?: RulePlace): readonly Change[] {
   const position = typeof place === "object" ? ("after" in place ? place.after : place.before) : undefined;
   const appends = place === undefined || (typeof place === "object" && "after" in place);
@@ -96,14 +96,14 @@ export function addRule(chain: ChainName, rule: RuleDefinition, place?: RulePlac
   return [...sets, change];
 }
 
-/** Returns the change that deletes a rule. */
+/** Builds a change that deletes a rule. */
 export function deleteRule(name: RuleName, options?: { readonly ifExists?: boolean }): readonly Change[] {
   const call = options?.ifExists ? "NFT_MSG_DESTROYRULE" : "NFT_MSG_DELRULE";
   const { chain, handle } = name;
   return [ruleRequest(call, name, describeRule(name), { chain, handle })];
 }
 
-/** Returns the change that deletes all rules of a chain. */
+/** Builds a change that deletes all rules in a chain. */
 export function flushChain(name: ChainName): readonly Change[] {
   return [ruleRequest("NFT_MSG_DELRULE", name, describeRules(name), { chain: name.chain })];
 }
@@ -118,14 +118,14 @@ function ruleRequest(
   return request({ call, family, object, codec: ruleAttributes, value: { table: table.table, ...value } });
 }
 
-/** Id of the last anonymous set. Ids must be unique only within a batch, so they may start again after 32 bits. */
+/** The most recent anonymous set ID. IDs only need to be unique within a batch, so wraparound is safe. */
 let lastSetId = 0;
 
-/** Converts a step to the kernel's form. Adds the changes that create its anonymous set, if any, to `sets`. */
+/** Lowers a step to a kernel expression, appending the changes for any anonymous set to `sets`. */
 function withoutAnonymous(table: TableName, step: RuleStep, sets: Change[]): Expression {
   if (step.kind !== "lookup-anonymous") return step;
   lastSetId = (lastSetId + 1) >>> 0;
-  // The kernel replaces %d by a number. Until then, requests refer to the set by its id.
+  // The kernel fills in %d, so requests in this batch must refer to the set by ID.
   const name = { ...table, set: step.type.data === undefined ? "__set%d" : "__map%d" };
   sets.push(setRequest(name, sizedType(step), { id: lastSetId, anonymous: true }));
   sets.push(...addElements(name, step.type, step.elements, { setId: lastSetId }));
@@ -133,7 +133,7 @@ function withoutAnonymous(table: TableName, step: RuleStep, sets: Change[]): Exp
   return { kind: "lookup", set: name.set, setId: lastSetId, from, ...compact({ into, inverted }) };
 }
 
-/** Sets the size to the number of elements, so that the kernel can choose the best implementation for the set. */
+/** Adds the element count as a size hint, so that the kernel can pick the best set implementation. */
 function sizedType({ type, elements }: AnonymousLookup) {
   return type.interval ? type : { ...type, size: elements.length };
 }

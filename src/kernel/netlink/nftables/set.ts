@@ -25,35 +25,29 @@ import {
   writeUserdata,
 } from "./userdata.ts";
 
-/** Type and options of a set, a map to values, or a verdict map. */
+/** The type and options of a set, map or verdict map. */
 export interface SetType {
-  /** Fields of the key. Several fields form a concatenation. */
+  /** Key field types. Multiple fields form a concatenation. */
   readonly key: readonly FieldType[];
-  /** Makes the set a map. Lists the fields of each element's data, or is "verdict" for a verdict map. */
+  /** Makes the set a map with these value field types, or a verdict map if "verdict". */
   readonly data?: readonly FieldType[] | "verdict";
   /** Keys may be ranges and prefixes. */
   readonly interval?: true;
-  /** Elements may expire. A number is the default lifetime in milliseconds; `true` sets no default. */
+  /** Enables element timeouts. A number sets the default timeout; `true` enables them with no default. */
   readonly timeoutMs?: number | true;
   /** How often the kernel removes expired elements, in milliseconds. */
   readonly gcIntervalMs?: number;
-  /**
-   * Rules may add elements. Requires `size`. Otherwise the kernel would choose a size, and the set that is
-   * read back would differ from its definition.
-   */
+  /** Lets rules add elements. Requires `size`, since a kernel-chosen size would show up as drift. */
   readonly dynamic?: true;
-  /** The kernel refuses changes of the elements once a rule uses the set. */
+  /** Makes the set immutable once a rule references it. */
   readonly constant?: true;
   /** Maximum number of elements. */
   readonly size?: number;
-  /** Choose the implementation that needs the least memory, not the fastest. */
+  /** Optimizes the set implementation for memory rather than speed. */
   readonly policy?: "memory";
-  /** Only nft uses this: it merges adjacent intervals. */
+  /** Makes the nft tool merge adjacent intervals. The kernel ignores this. */
   readonly autoMerge?: true;
-  /**
-   * Expressions that declare the types of the fields, for nft. Required if a concatenation contains an
-   * integer, because its size could not be read back otherwise.
-   */
+  /** nft `typeof` expressions. Required for integers in a concatenation, whose size is otherwise lost. */
   readonly typeof?: { readonly key: readonly TypeofField[]; readonly data?: readonly TypeofField[] };
   readonly comment?: string;
 }
@@ -69,11 +63,11 @@ export interface NftSet extends SetName {
   readonly type: SetType;
   /** The set belongs to one rule and is deleted with the rule. */
   readonly anonymous: boolean;
-  /** For a map to stateful objects: their type, NFT_OBJECT_*. The objects are not modelled here. */
+  /** The NFT_OBJECT_* type of a stateful object map. The objects themselves are not modeled. */
   readonly objectType?: number;
 }
 
-/** Flags NFT_SET_*. */
+/** NFT_SET_* flags. */
 const setFlags = {
   anonymous: 0x1,
   constant: 0x2,
@@ -87,7 +81,7 @@ const setFlags = {
 const NFT_DATA_VERDICT = 0xffffff00;
 const NFT_SET_POL_MEMORY = 1;
 
-/** Types of the userdata entries that nft stores with a set (libnftnl: include/libnftnl/udata.h, NFTNL_UDATA_SET_*). */
+/** Userdata entry types that nft stores on sets (NFTNL_UDATA_SET_* in include/libnftnl/udata.h). */
 const userdataTypes = {
   keyOrder: 0,
   dataOrder: 1,
@@ -126,12 +120,12 @@ export const setAttributes = attributes({
 
 type Wire = typeof setAttributes extends Codec<infer T> ? T : never;
 
-/** Whether an interval is one element with a start and an end key (pipapo sets), not two elements (rbtree sets). */
+/** Whether intervals are one element with start and end keys (pipapo) rather than two elements (rbtree). */
 export function hasKeyEnds(type: SetType): boolean {
   return type.interval === true && type.key.length > 1;
 }
 
-/** Returns the values that {@link setAttributes} writes for a type. Throws RangeError if the type cannot be written. */
+/** Converts a set type to its wire attributes. Throws RangeError if the type is invalid. */
 export function setTypeToWire(type: SetType, anonymous: boolean): Wire {
   checkType(type);
   const wantsFlags = {
@@ -198,10 +192,7 @@ function setUserdata(type: SetType): readonly UserdataEntry[] {
   return entries;
 }
 
-/**
- * Builds an {@link NftSet} from the attributes of a message. If the type of the key or data is unknown, the
- * key or data is one raw field.
- */
+/** Decodes an {@link NftSet} from message attributes. Unknown key or data types become one raw field. */
 export function setFromWire(family: TableFamily, wire: Wire): NftSet {
   const bits = wire.flags ?? 0;
   return {
@@ -268,11 +259,11 @@ function orderFrom(value: Uint8Array | undefined): DumpedType["order"] {
 
 const describeSet = (name: SetName) => describe("set", name, name.set);
 
-// The kernel requires an id for every new set, even if no request refers to the set by id. Named sets get the
-// ids from 0x80000000 up, anonymous sets those from 1 up.
+// The kernel requires an ID for every new set, even if nothing refers to it. Named sets count up from
+// 0x80000000 and anonymous sets from 1.
 let lastNamedId = 0x8000_0000;
 
-/** Returns the request that creates a set. Other requests of the same batch can refer to the set by `id`. */
+/** Builds a request that creates a set. Other requests in the batch can refer to the set by `id`. */
 export function setRequest(
   name: SetName,
   type: SetType,
@@ -294,15 +285,15 @@ export function setRequest(
 }
 
 /**
- * Returns the change that creates a set or map. If a set with the same name but another type exists, the
- * commit fails with EEXIST, even without `exclusive`. Throws RangeError if the type cannot be written.
+ * Builds a change that creates a set or map. The commit fails with EEXIST if the set already exists with a
+ * different type, even without `exclusive`. Throws RangeError if the type is invalid.
  */
 export function addSet(name: SetName, type: SetType, options?: CreateOptions): readonly Change[] {
   lastNamedId = lastNamedId >= 0xffff_ffff ? 0x8000_0000 : lastNamedId + 1;
   return [setRequest(name, type, { ...options, id: lastNamedId })];
 }
 
-/** Returns the change that deletes a set and its elements. The commit fails with EBUSY while a rule uses the set. */
+/** Builds a change that deletes a set and its elements. Fails with EBUSY if a rule still uses the set. */
 export function deleteSet(name: SetName, options?: DeleteOptions): readonly Change[] {
   return [
     request({

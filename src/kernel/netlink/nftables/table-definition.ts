@@ -12,23 +12,23 @@ import { addRule, flushChain, type Rule, type RuleDefinition, type RuleStep } fr
 import { addSet, deleteSet, type NftSet, type SetType } from "./set.ts";
 import { addTable, deleteTable, type Table, type TableFlag } from "./table.ts";
 
-/** A chain and its rules, in their order. */
+/** A chain and its ordered rules. */
 export interface ChainDefinition {
-  /** Absent for a regular chain, which packets enter only by a jump. */
+  /** Absent for regular chains, which are only reachable through a jump. */
   readonly hook?: ChainHook;
   readonly rules: readonly RuleDefinition[];
   readonly comment?: string;
   /**
-   * The administrator or another program manages the rules of this chain. {@link rebuildTable} leaves an
-   * existing chain and its rules unchanged. The kernel does not store this flag.
+   * Marks the chain's rules as managed by the administrator or another tool, so {@link rebuildTable} leaves
+   * an existing chain untouched. This flag is not stored in the kernel.
    */
   readonly kept?: true;
 }
 
 /**
- * A whole table as plain data, either to be created or as read from the kernel. Two definitions describe the
- * same rule set if and only if they are deeply equal. A definition does not contain handles, the values of
- * counters, or the elements of named sets. The order of chains and sets has no meaning.
+ * An entire table as plain data, either desired or read from the kernel. Two definitions describe the same
+ * ruleset if and only if they are deeply equal. Handles, counter values and the elements of named sets are
+ * excluded, and the order of chains and sets is not significant.
  */
 export interface TableDefinition extends TableName {
   readonly flags?: readonly TableFlag[];
@@ -38,9 +38,9 @@ export interface TableDefinition extends TableName {
 }
 
 /**
- * Returns the changes that create a table, its sets, its chains and then its rules, which may refer to the
- * sets and chains. With `exclusive`, the commit fails with EEXIST if the table exists. Otherwise the rules
- * are appended to the existing rules. To replace a table, use {@link rebuildTable}.
+ * Builds the changes that create a table and its sets, chains and rules, in dependency order. If the table
+ * exists, the rules are appended to it, or with `exclusive` the commit fails with EEXIST. Use
+ * {@link rebuildTable} to replace a table.
  */
 export function createTable(definition: TableDefinition, options?: CreateOptions): readonly Change[] {
   const { family, table, chains } = definition;
@@ -56,19 +56,19 @@ export function createTable(definition: TableDefinition, options?: CreateOptions
   ];
 }
 
-/** How often a table is read again because the rule set changed during the read. */
+/** Maximum attempts to get a consistent read while the ruleset is changing. */
 const readAttempts = 50;
 
-/** Result of {@link readTables}. */
 export interface TablesRead {
   readonly definitions: readonly TableDefinition[];
-  /** Number of tables that were not read. */
+  /** Number of tables that were filtered out. */
   readonly others: number;
 }
 
 /**
- * Reads the tables of all families whose name `isWanted`. Unless somebody changed a table, the result is deeply equal to the
- * definition that {@link createTable} received, apart from `kept`. Throws KernelError, EAGAIN if the rule set kept changing.
+ * Reads the tables in any family whose name satisfies `isWanted`. An unmodified table is deeply equal to the
+ * definition passed to {@link createTable}, except for `kept`. Throws KernelError (EAGAIN if the ruleset
+ * keeps changing).
  */
 export function readTables(socket: NetlinkSocket, isWanted: (name: string) => boolean): TablesRead {
   return whileUnchanged(socket, "tables", () => {
@@ -81,10 +81,7 @@ export function readTables(socket: NetlinkSocket, isWanted: (name: string) => bo
   });
 }
 
-/**
- * Calls `read` until the rule set does not change during the call, and returns the result. Throws KernelError
- * EAGAIN after too many attempts.
- */
+/** Retries `read` until it runs with no concurrent ruleset change. Gives up with KernelError (EAGAIN). */
 function whileUnchanged<T>(socket: NetlinkSocket, object: string, read: () => T): T {
   for (let attempt = 0; attempt < readAttempts; attempt++) {
     const generation = getGeneration(socket);
@@ -121,10 +118,7 @@ function define(socket: NetlinkSocket, rule: Rule, anonymous: ReadonlyMap<string
   return { steps, ...compact({ comment: rule.comment }) };
 }
 
-/**
- * Converts an expression to its form in a definition. Removes the values of a counter, and replaces the name
- * of an anonymous set by the set itself.
- */
+/** Converts a dumped expression to definition form: strips counter values and inlines anonymous sets. */
 function step(
   socket: NetlinkSocket,
   expression: Expression,
@@ -143,16 +137,14 @@ function step(
 const EAGAIN = 11;
 
 /**
- * Returns the changes that replace an existing table by `definition`. They must be committed in one
- * transaction, so that every packet meets either the old or the new rules. The elements of the defined sets
- * are deleted.
+ * Builds the changes that replace an existing table with `definition`. Commit them in one transaction, so
+ * that every packet sees either the old rules or the new ones. All sets in the definition are flushed.
  *
- * If the definition marks an existing chain as `kept`, the chain stays with its rules. Its rules may use sets
- * and regular chains that are not in the definition, so these stay as well. Base chains that are not in the
- * definition are deleted. The table gets the flags of the definition but keeps its own comment, because the
- * kernel cannot change the comment of an existing table.
+ * If the definition marks an existing chain as `kept`, that chain and its rules are preserved, along with any
+ * sets and regular chains not in the definition, since those rules may use them. Unknown base chains are
+ * deleted. The table's flags are updated, but its comment is not, because the kernel can't change it.
  *
- * Throws KernelError. The commit fails with ENOENT if the table does not exist.
+ * Throws KernelError. The commit fails with ENOENT if the table doesn't exist.
  */
 export function rebuildTable(socket: NetlinkSocket, definition: TableDefinition): readonly Change[] {
   const { family, table } = definition;
@@ -181,8 +173,7 @@ function inPlace(
   });
   const written = Object.entries(definition.chains);
   return [
-    // Rules and elements are deleted first, because chains and sets cannot be deleted while rules or elements
-    // refer to them.
+    // Flush rules and elements first, because chains and sets can't be deleted while they are referenced.
     ...own.flatMap((one) => flushChain(one)),
     ...typed.flatMap(({ set, found }) => (found === undefined ? [] : flushSet(set))),
     ...outdated.flatMap((one) => deleteChain(one)),
@@ -199,8 +190,8 @@ function inPlace(
 }
 
 /**
- * Whether an existing chain has the hook and comment of its definition. Otherwise the chain must be created
- * again, because the kernel can change only the policy of an existing chain.
+ * Whether an existing chain's hook and comment match its definition. If not, it must be recreated, because
+ * the kernel can only change a chain's policy in place.
  */
 function isAsDefined({ chain, hook, comment }: Chain, { chains }: TableDefinition): boolean {
   const defined = chains[chain];

@@ -7,12 +7,11 @@ import { describe, request, type TableFamily, type TableName } from "./protocol.
 import { commentOf, commentUserdata } from "./userdata.ts";
 
 /**
- * Flags NFT_TABLE_F_*. A dormant table ignores all packets. A table with an owner is deleted when the owner
- * closes its netlink socket, unless the table is persistent.
+ * NFT_TABLE_F_* flags. A dormant table sees no packets. An owned table is deleted when its owner's netlink
+ * socket closes, unless `persist` is also set.
  */
 const tableFlags = { dormant: 1, owner: 2, persist: 4 } as const;
 
-/** Name of a table flag. */
 export type TableFlag = keyof typeof tableFlags;
 
 /** A table as the kernel reports it. */
@@ -36,7 +35,7 @@ export const tableAttributes = attributes({
 
 type Wire = typeof tableAttributes extends Codec<infer T> ? T : never;
 
-/** Builds a {@link Table} from the attributes of a message. */
+/** Decodes a {@link Table} from message attributes. */
 export function tableFromWire(family: TableFamily, wire: Wire): Table {
   const bits = (wire.flags ?? 0) & (tableFlags.dormant | tableFlags.owner | tableFlags.persist);
   const names = flagNames(tableFlags, bits);
@@ -49,13 +48,12 @@ export function tableFromWire(family: TableFamily, wire: Wire): Table {
   };
 }
 
-/** Parameters of {@link addTable}. */
 export interface NewTable extends TableName {
   readonly flags?: readonly TableFlag[];
   readonly comment?: string;
 }
 
-/** Returns the change that creates a table. */
+/** Builds a change that creates a table. */
 export function addTable(table: NewTable, options?: CreateOptions): readonly Change[] {
   return [
     request({
@@ -73,7 +71,7 @@ export function addTable(table: NewTable, options?: CreateOptions): readonly Cha
   ];
 }
 
-/** Returns the change that deletes a table with all its chains, rules and sets. */
+/** Builds a change that deletes a table and all of its chains, rules and sets. */
 export function deleteTable(name: TableName, options?: DeleteOptions): readonly Change[] {
   return [
     request({

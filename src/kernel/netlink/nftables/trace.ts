@@ -4,25 +4,25 @@ import { bytes, text, u32be, u64be } from "../wire.ts";
 import type { ChainName } from "./chain.ts";
 import { familyFromNumber, NFNL_SUBSYS_NFTABLES } from "./protocol.ts";
 
-/** Multicast group to which the kernel reports what rules do with packets that have `meta nftrace` set. */
+/** Multicast group for trace events, which the kernel emits for packets with `meta nftrace` set. */
 export const NFNLGRP_NFTRACE = 9;
 const NFT_MSG_TRACE = 17;
 
-/** What a chain has done with a traced packet. */
+/** An nftrace event that describes how a chain handled a packet. */
 export interface TraceEvent extends ChainName {
-  /** The same for the events of one packet, as long as it does not pass a link. */
+  /** Trace ID, shared by all of a packet's events until it crosses a link. */
   readonly packet: number;
-  /** `rule`: a rule has matched. `return`: a called chain has ended. `policy`: a base chain has ended without a verdict. */
+  /** `rule`: a rule matched. `return`: a called chain ended. `policy`: a base chain's policy applied. */
   readonly type: "rule" | "return" | "policy";
   /** The rule's handle. */
   readonly handle?: number | undefined;
-  /** `continue` also stands for a jump and a return. */
+  /** Jumps and returns are also reported as `continue`. */
   readonly verdict: "accept" | "drop" | "queue" | "continue";
   /** The kernel sends the headers only with the first event of each base chain. */
   readonly headers?: TracedHeaders | undefined;
 }
 
-/** The beginnings of a packet's headers, and the indexes of its links. */
+/** A traced packet's truncated headers and its input and output interface indexes. */
 export interface TracedHeaders {
   readonly link?: Uint8Array | undefined;
   /** At most 40 bytes. */
@@ -49,9 +49,9 @@ const traceAttributes = attributes({
   policy: attribute(16, u32be),
 });
 
-/** By enum nft_trace_types. */
+/** Indexed by enum nft_trace_types. */
 const types = [undefined, "policy", "return", "rule"] as const;
-/** By NF_DROP, NF_ACCEPT, NF_STOLEN and NF_QUEUE. A verdict's other bytes have a queue's number or an errno. */
+/** Indexed by NF_DROP, NF_ACCEPT, NF_STOLEN and NF_QUEUE. Higher bytes hold a queue number or errno. */
 const verdicts = ["drop", "accept", "drop", "queue"] as const;
 
 /** Decodes NFT_MSG_TRACE. Returns undefined for other messages. */

@@ -10,10 +10,7 @@ import {
   writeUserdata,
 } from "./userdata.ts";
 
-/**
- * nft's numbers of a header and of a field in the header (nftables: include/proto.h, enum proto_desc_id and,
- * for TCP, enum tcp_hdr_fields).
- */
+/** nft's [header, field] IDs (enum proto_desc_id, enum tcp_hdr_fields, etc. in its include/proto.h). */
 const headerFields = {
   "tcp sport": [8, 1],
   "tcp dport": [8, 2],
@@ -27,22 +24,22 @@ const headerFields = {
   "th dport": [11, 2],
 } as const;
 
-/** Header field that a `typeof` declaration can name. */
+/** A header field that can appear in a `typeof` declaration. */
 export type HeaderField = keyof typeof headerFields;
 
 /**
- * Expression that declares the type of a set's field, as in `typeof ip daddr . numgen random mod 16`. The
- * kernel ignores the declaration. nft prints the set with it, and derives from it which expressions can be
- * looked up in the set. This library takes the size of integers from it.
+ * An expression that declares a set field's type, as in `typeof ip daddr . numgen random mod 16`. The kernel
+ * ignores it. nft uses it to print the set and type-check lookups, and this library uses it to recover
+ * integer sizes.
  */
 export type TypeofField =
   | HeaderField
-  /** Bytes at a position in a header, as in `@th,96,24`. Offset and length are in bits. */
+  /** A raw payload expression such as `@th,96,24`. */
   | { readonly payload: PayloadBase; readonly offsetBits: number; readonly lengthBits: number }
   | { readonly meta: MetaKey }
   | { readonly numgen: "inc" | "random"; readonly modulus: number; readonly offset?: number };
 
-/** Numbers of nft's expressions (nftables: include/expression.h, enum expr_types). */
+/** nft expression type IDs (nftables: include/expression.h, enum expr_types). */
 const EXPR_PAYLOAD = 7;
 const EXPR_META = 9;
 const EXPR_CONCAT = 13;
@@ -56,7 +53,7 @@ export function encodeTypeof(fields: readonly TypeofField[]): Uint8Array {
   return tlv([u32Entry(0, EXPR_CONCAT), { type: 1, value: tlv(parts) }]);
 }
 
-/** Decodes a `typeof` declaration. Returns undefined if it is empty or contains an expression that is not modelled. */
+/** Decodes a `typeof` declaration. Returns undefined if it is empty or has an unsupported expression. */
 export function decodeTypeof(value: Uint8Array | undefined): readonly TypeofField[] | undefined {
   const entries = readUserdata(value);
   if (u32Value(userdataValue(entries, 0)) !== EXPR_CONCAT) {
@@ -68,7 +65,7 @@ export function decodeTypeof(value: Uint8Array | undefined): readonly TypeofFiel
   return known.length > 0 && known.length === parts.length ? known : undefined;
 }
 
-/** Returns the integer type of a field that a payload or numgen expression declares. Otherwise returns undefined. */
+/** Returns the integer type declared by a raw payload or numgen expression, or undefined for others. */
 export function integerOf(field: TypeofField): FieldType | undefined {
   if (typeof field === "string" || "meta" in field) return undefined;
   return "numgen" in field ? { integer: 32, order: "host" } : { integer: field.lengthBits };
@@ -89,7 +86,7 @@ function fieldEntries(field: TypeofField): readonly UserdataEntry[] {
     const values = [field.numgen === "random" ? 1 : 0, field.modulus, field.offset ?? 0];
     return [u32Entry(0, EXPR_NUMGEN), { type: 1, value: tlv(values.map((v, i) => u32Entry(i, v))) }];
   }
-  // Header 0 and field 0 mean bytes at a position, which follows. nft counts the bases from 1.
+  // Header 0, field 0 denotes a raw payload, followed by its position. nft numbers the bases from 1.
   const values = [0, 0, payloadBases[field.payload] + 1, field.offsetBits, field.lengthBits];
   return [u32Entry(0, EXPR_PAYLOAD), { type: 1, value: tlv(values.map((v, i) => u32Entry(i, v))) }];
 }

@@ -1,21 +1,23 @@
 import { u32, Writer } from "../wire.ts";
 
 /**
- * One entry of the userdata that nft attaches to tables, chains, rules, sets and elements. An entry is one
- * byte for the type, one byte for the length, and the value. The kernel stores userdata without reading it.
- * nft prints comments and declarations from it.
+ * A TLV entry (one-byte type, one-byte length, value) in the userdata that nft attaches to tables, chains,
+ * rules, sets and elements. Userdata is opaque to the kernel; nft uses it for comments and declarations.
  */
 export interface UserdataEntry {
   readonly type: number;
   readonly value: Uint8Array;
 }
 
-/** NFT_USERDATA_MAXLEN: the kernel's maximum, in bytes. */
+/** The kernel's userdata size limit (NFT_USERDATA_MAXLEN). */
 const userdataMaximum = 256;
 
 const entryMaximum = 255;
 
-/** Encodes entries. Returns undefined if there are none. Throws RangeError if they exceed the kernel's maximum. */
+/**
+ * Encodes entries. Returns undefined if there are none. Throws RangeError if they exceed the kernel's
+ * maximum.
+ */
 export function writeUserdata(entries: readonly UserdataEntry[]): Uint8Array | undefined {
   if (entries.length === 0) return undefined;
   const parts = entries.flatMap(({ type, value }) => {
@@ -29,7 +31,7 @@ export function writeUserdata(entries: readonly UserdataEntry[]): Uint8Array | u
   return whole;
 }
 
-/** Decodes entries. Ignores an incomplete entry at the end, since other programs may use another format. */
+/** Decodes entries. Ignores a truncated final entry, since other tools may use a different format. */
 export function readUserdata(bytes: Uint8Array | undefined): readonly UserdataEntry[] {
   const entries: UserdataEntry[] = [];
   if (bytes === undefined) return entries;
@@ -60,19 +62,19 @@ export function u32Value(value: Uint8Array | undefined): number | undefined {
   return value?.length === u32.size ? u32.read(Buffer.from(value)) : undefined;
 }
 
-/** Returns an entry with text and the terminating NUL that nft expects. */
+/** Returns an entry containing a NUL-terminated string, as nft expects. */
 export function textEntry(type: number, text: string): UserdataEntry {
   return { type, value: Buffer.from(`${text}\0`) };
 }
 
-/** Decodes the text in an entry's value. */
+/** Decodes an entry's value as a NUL-terminated string. */
 export function textValue(value: Uint8Array | undefined): string | undefined {
   if (value === undefined) return undefined;
   const end = value.indexOf(0);
   return Buffer.from(value.subarray(0, end < 0 ? value.length : end)).toString();
 }
 
-/** Returns userdata with only a comment, for a table, chain, rule or element. Their comments have entry type 0. */
+/** Encodes a comment (entry type 0) as userdata for a table, chain, rule or element. */
 export function commentUserdata(comment: string | undefined): Uint8Array | undefined {
   return comment === undefined ? undefined : writeUserdata([textEntry(0, comment)]);
 }

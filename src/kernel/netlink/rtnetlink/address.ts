@@ -20,10 +20,10 @@ import {
   RTM_NEWADDR,
 } from "./protocol.ts";
 
-/** struct ifaddrmsg of include/uapi/linux/if_addr.h. */
+/** struct ifaddrmsg from include/uapi/linux/if_addr.h. */
 const ifaddrmsg = struct({ family: u8, prefixLength: u8, flags: u8, scope: u8, index: u32 });
 
-/** IFA_* of include/uapi/linux/if_addr.h. */
+/** IFA_* from include/uapi/linux/if_addr.h. */
 const addressAttributes = attributes({
   address: attribute(1, ipAddress),
   local: attribute(2, ipAddress),
@@ -38,34 +38,34 @@ const addressAttributes = attributes({
   protocol: attribute(11, u8),
 });
 
-/** A flag of include/uapi/linux/if_addr.h: skip duplicate address detection. The address is usable at once. */
+/** Skips duplicate address detection, so the address is usable immediately (linux/if_addr.h). */
 export const IFA_F_NODAD = 0x02;
 
-/** A lifetime without end. */
+/** Lifetime value for an address that never expires. */
 const INFINITY_LIFE_TIME = 0xffffffff;
 
-/** An IP address of a link. */
+/** An IP address assigned to a link. */
 export interface LinkAddress {
-  /** Index of the link. */
+  /** Interface index. */
   readonly link: number;
-  /** The address with the length of its prefix. */
+  /** The address and prefix length, in CIDR notation. */
   readonly address: InterfaceAddress;
-  /** Address of the other end of a point-to-point link. The prefix length of `address` then applies to the peer. */
+  /** Peer address on a point-to-point link. If set, the prefix length in `address` applies to the peer. */
   readonly peer?: IpAddress | undefined;
   readonly broadcast?: IpAddress | undefined;
-  /** IPv4 only. Begins with the link's name. */
+  /** IPv4 only. Starts with the interface name. */
   readonly label?: string | undefined;
   /** IFA_F_*. */
   readonly flags?: number | undefined;
   /** RT_SCOPE_*; 0 is global. */
   readonly scope?: number | undefined;
-  /** IFAPROT_*, a number below 256: the origin of the address. Kernels before 5.18 do not store it. */
+  /** Who added the address, as an 8-bit IFAPROT_* value. Not stored before Linux 5.18. */
   readonly protocol?: number | undefined;
-  /** Metric of the route to the prefix. */
+  /** Metric of the address's prefix route. */
   readonly routePriority?: number | undefined;
-  /** Lifetime, seconds. The address never expires when absent. */
+  /** Valid lifetime. If absent, the address never expires. */
   readonly validSeconds?: number | undefined;
-  /** Time until the address is deprecated, seconds. Equal to `validSeconds` when absent in a request. */
+  /** Time until the address is deprecated. Defaults to `validSeconds` in requests. */
   readonly preferredSeconds?: number | undefined;
 }
 
@@ -91,7 +91,7 @@ function addressRequest(call: string, type: number, flags: number, one: LinkAddr
         label: one.label,
         broadcast: one.broadcast,
         lifetime: lifetimeOf(one),
-        flags: flags > 0xff ? flags : undefined, // replaces the 8-bit flags of the header
+        flags: flags > 0xff ? flags : undefined, // overrides the header's 8-bit flags
         routePriority: one.routePriority,
         protocol: one.protocol,
       });
@@ -105,22 +105,19 @@ function lifetimeOf({ validSeconds, preferredSeconds }: LinkAddress) {
   return { validSeconds: valid, preferredSeconds: preferredSeconds ?? valid, createdAt: 0, updatedAt: 0 };
 }
 
-/** Builds the RTM_NEWADDR request that adds an address. Fails with EEXIST when the link has the address. */
+/** Builds an RTM_NEWADDR request, which fails with EEXIST if the link already has the address. */
 export function addAddress(address: LinkAddress): NetlinkRequest {
   return addressRequest("RTM_NEWADDR", RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, address);
 }
 
-/** Builds the RTM_DELADDR request. Fails with EADDRNOTAVAIL when the link does not have the address. */
+/** Builds an RTM_DELADDR request, which fails with EADDRNOTAVAIL if the address isn't assigned. */
 export function deleteAddress(
   address: Pick<LinkAddress, "link" | "address" | "peer" | "label">,
 ): NetlinkRequest {
   return addressRequest("RTM_DELADDR", RTM_DELADDR, 0, address);
 }
 
-/**
- * Decodes RTM_NEWADDR or RTM_DELADDR; returns undefined for other messages. Only `link` and `address` are always
- * present.
- */
+/** Decodes RTM_NEWADDR or RTM_DELADDR. Returns undefined for other messages. */
 export function decodeAddress(message: NetlinkMessage): LinkAddress | undefined {
   if (message.type !== RTM_NEWADDR && message.type !== RTM_DELADDR) return undefined;
   const header = ifaddrmsg.read(message.payload);
@@ -154,10 +151,10 @@ function addressFrom(
   });
 }
 
-/** Selects the addresses that {@link listAddresses} returns. An absent member matches everything. */
+/** Filter for {@link listAddresses}. Omitted fields match anything. */
 export interface AddressFilter {
   readonly family?: 4 | 6 | undefined;
-  /** Index of the link. */
+  /** Interface index. */
   readonly link?: number | undefined;
 }
 

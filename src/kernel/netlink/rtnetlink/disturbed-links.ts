@@ -20,30 +20,29 @@ import {
 import { decodeRoute } from "./route.ts";
 
 /**
- * Reports events that may disturb the links of one group. The monitor must listen to the multicast groups for links,
- * addresses, routes, neighbours and network settings (netconf).
+ * Filter spec for events that may indicate drift in a group of links. The monitor must subscribe to the link,
+ * address, route, neighbor and netconf multicast groups. An event is reported when:
  *
- * - A link of the group is deleted, goes down, leaves its bridge, loses an address or a route, or changes its name,
- *   MTU, MAC address or group. Events that complete a link are not reported. Links in `deletionGroup` are not reported
- *   either.
- * - A link outside the group is created or deleted, goes up or down, or changes its name, MTU or bridge. Links of the
- *   group may be built on it.
- * - A bridge outside the group gets or loses a default route. This tells whether it is the host's uplink.
- * - A neighbour on a link of the group, or an entry of a VXLAN link of the group in a forwarding table, is deleted. Other
- *   neighbours, which the kernel adds and deletes all the time, are not reported.
- * - Forwarding is turned off, on the host or on a link.
+ * - A link in the group is deleted, goes down, leaves its bridge, loses an address or route, or changes its
+ *   name, MTU, MAC address or group. Normal setup events and links in `deletionGroup` are ignored.
+ * - A link outside the group is created or deleted, goes up or down, or changes its name, MTU or bridge,
+ *   since it may be the parent of a link in the group.
+ * - A bridge outside the group gains or loses a default route, which determines whether it is an uplink.
+ * - One of our neighbor or VXLAN FDB entries on a link in the group is deleted. The kernel's routine neighbor
+ *   churn is ignored.
+ * - Forwarding is disabled, globally or on a link.
  */
 export interface DisturbedLinksFilter {
   readonly filter: "disturbed-links";
   /** IFLA_GROUP of the links to watch. */
   readonly group: number;
-  /** IFLA_GROUP of the links that their owner is about to delete. */
+  /** IFLA_GROUP of links that are being deleted intentionally. */
   readonly deletionGroup: number;
-  /** Protocol number of the routes and neighbours whose loss is reported. */
+  /** Protocol number that identifies the routes and neighbor entries to watch for deletion. */
   readonly protocol: number;
 }
 
-/** The dump from which a {@link DisturbedLinkFilter} learns the links that already exist. */
+/** Link dump request that seeds a {@link DisturbedLinkFilter} with the existing links. */
 export const disturbedLinksQuery: NetlinkRequest = {
   type: RTM_GETLINK,
   flags: 0,
@@ -52,7 +51,7 @@ export const disturbedLinksQuery: NetlinkRequest = {
   body: (writer) => ifinfomsg.write(writer, { family: AF_UNSPEC, type: 0, index: 0, flags: 0, change: 0 }),
 };
 
-/** IFLA_* of include/uapi/linux/if_link.h. */
+/** IFLA_* from include/uapi/linux/if_link.h. */
 const layout = attributes({
   mac: attribute(1, linkLayerAddress),
   name: attribute(3, text),
@@ -61,21 +60,21 @@ const layout = attributes({
   info: nested(18, attributes({ kind: attribute(1, text) })),
   group: attribute(27, u32),
 });
-/** The properties of a link that the filter compares. */
+/** The link properties that the filter tracks. */
 interface LinkState {
   readonly name: string | undefined;
   readonly up: boolean;
   readonly mtu: number | undefined;
   readonly master: number | undefined;
-  /** Undefined for a bridge, because a bridge takes the MAC addresses of its ports. */
+  /** Undefined for bridges, whose MAC address changes along with their ports. */
   readonly mac: MacAddress | undefined;
-  /** The kernel's name of the link's kind, such as `vxlan`. */
+  /** The kernel's link type name, such as `vxlan`. */
   readonly kind: string | undefined;
 }
 
 /**
- * Implements {@link DisturbedLinksFilter}. It compares each message about a link with the previous one. The first
- * message about a link of the group is never a disturbance.
+ * Implements {@link DisturbedLinksFilter} by comparing each link message with the link's last known state.
+ * The first message for a link in the group only sets the baseline.
  */
 export class DisturbedLinkFilter {
   readonly #filter: DisturbedLinksFilter;
@@ -89,7 +88,7 @@ export class DisturbedLinkFilter {
 
   pass(datagram: Buffer): readonly Uint8Array[] {
     let passes = false;
-    for (const message of readMessages(datagram)) if (this.#isDisturbance(message)) passes = true; // learns from each
+    for (const message of readMessages(datagram)) if (this.#isDisturbance(message)) passes = true; // no early exit
     return passes ? [Uint8Array.prototype.slice.call(datagram)] : [];
   }
 
@@ -130,7 +129,7 @@ export class DisturbedLinkFilter {
 
   #isLinkDisturbance({ type, flags, payload }: NetlinkMessage): boolean {
     const header = ifinfomsg.read(payload);
-    // A bridge also sends messages of its own about its ports. These contain less.
+    // Ignore the AF_BRIDGE messages that a bridge sends for its ports, which have fewer attributes.
     if (header.family !== AF_UNSPEC) return false;
     const { index } = header;
     const { name, mtu, master, mac, info, group } = layout.read(payload.subarray(ifinfomsg.size));
@@ -151,8 +150,8 @@ export class DisturbedLinkFilter {
   }
 
   /**
-   * Whether to report a message about a link outside the group. `state` is undefined when the link was deleted. A link
-   * that appears first in a dump is not new.
+   * Whether to report a message about a link outside the group. `state` is undefined if the link was deleted.
+   * A link first seen in a dump doesn't count as newly created.
    */
   #isForeignDisturbance(index: number, state: LinkState | undefined, isDump: boolean): boolean {
     const former = this.#foreign.get(index);
@@ -177,7 +176,7 @@ function hasLost(former: LinkState, now: LinkState): boolean {
     (former.up && !now.up) ||
     (former.master !== undefined && former.master !== now.master) ||
     former.name !== now.name ||
-    (former.up && former.mtu !== now.mtu) || // the kernel sets the MTU of a new link after it has told of the link
+    (former.up && former.mtu !== now.mtu) || // a new link's MTU is set after the link is first announced
     former.mac !== now.mac
   );
 }

@@ -11,32 +11,29 @@ import { dumpFiltered } from "./filtered-dump.ts";
 import { NTF_MASTER, NTF_SELF, NUD_NOARP, NUD_PERMANENT, ndmsg, neighbourAttributes } from "./neighbour.ts";
 import { AF_BRIDGE, RTM_DELNEIGH, RTM_GETNEIGH, RTM_NEWNEIGH } from "./protocol.ts";
 
-/** An entry in the forwarding table (FDB) of a VXLAN link or of a bridge. */
+/** A forwarding database (FDB) entry on a VXLAN link or bridge. */
 export interface FdbEntry {
-  /** Index of the VXLAN link or of the bridge port. */
+  /** Interface index of the VXLAN link or bridge port. */
   readonly link: number;
   readonly mac: MacAddress;
-  /**
-   * The table that holds the entry: `self` is the link's own (NTF_SELF, for VXLAN), `master` is its bridge's
-   * (NTF_MASTER).
-   */
+  /** Which FDB holds the entry: the VXLAN link's (NTF_SELF) or its bridge's (NTF_MASTER). */
   readonly owner: "self" | "master";
-  /** Address of the VTEP to which frames are sent. */
+  /** Address of the remote VTEP. */
   readonly destination?: IpAddress | undefined;
-  /** UDP port of the VTEP; the link's port when absent. */
+  /** UDP port of the remote VTEP. Defaults to the link's port. */
   readonly port?: number | undefined;
-  /** VNI at the destination; the link's VNI when absent. */
+  /** Destination VNI. Defaults to the link's VNI. */
   readonly vni?: number | undefined;
   readonly sourceVni?: number | undefined;
-  /** Index of the underlay link on which frames are sent; the VXLAN link's own underlay link when absent. */
+  /** Index of the outgoing underlay interface. Defaults to the VXLAN link's underlay interface. */
   readonly via?: number | undefined;
   /** VLAN of a bridge entry. */
   readonly vlan?: number | undefined;
-  /** NUD_*. When absent in a request: NUD_PERMANENT for a VXLAN link, NUD_NOARP (a static entry) for a bridge. */
+  /** NUD_*. Requests default to NUD_PERMANENT for VXLAN and NUD_NOARP (static) for bridges. */
   readonly state?: number | undefined;
   /** NTF_* except NTF_SELF and NTF_MASTER. */
   readonly flags?: number | undefined;
-  /** Index of the bridge. Only in answers. */
+  /** Interface index of the bridge. Only present in replies. */
   readonly master?: number | undefined;
 }
 
@@ -69,33 +66,30 @@ function fdbRequest(call: string, type: number, flags: number, entry: FdbEntry):
   };
 }
 
-/** In a bridge, NUD_PERMANENT marks an address of the bridge itself. NUD_NOARP makes a static entry. */
+/** On a bridge, static entries use NUD_NOARP; NUD_PERMANENT denotes the bridge's local addresses. */
 function defaultState(owner: FdbEntry["owner"]): number {
   return owner === "master" ? NUD_NOARP : NUD_PERMANENT;
 }
 
-/**
- * Builds the RTM_NEWNEIGH request that creates an entry or changes its destination. A VXLAN link refuses it for
- * its default entry, whose MAC address is all zeros.
- */
+/** Builds an RTM_NEWNEIGH request that creates or replaces an entry. VXLAN rejects the all-zeros MAC. */
 export function replaceFdbEntry(entry: FdbEntry): NetlinkRequest {
   return fdbRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, entry);
 }
 
-/** Builds the request that adds a destination to a VXLAN link's entry for a multicast address, or for the address of all zeros. */
+/** Builds a request that appends a destination to a VXLAN entry for a multicast or all-zeros MAC. */
 export function appendFdbEntry(entry: FdbEntry): NetlinkRequest {
   return fdbRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_APPEND, entry);
 }
 
 /**
- * Builds the RTM_DELNEIGH request. If the entry has several destinations, only the given one is deleted. Fails with
- * ENOENT when the entry does not exist.
+ * Builds an RTM_DELNEIGH request. If the entry has several destinations, only the given one is deleted. Fails
+ * with ENOENT if the entry doesn't exist.
  */
 export function deleteFdbEntry(entry: FdbEntry): NetlinkRequest {
   return fdbRequest("RTM_DELNEIGH", RTM_DELNEIGH, 0, entry);
 }
 
-/** Decodes RTM_NEWNEIGH or RTM_DELNEIGH of AF_BRIDGE; returns undefined for other messages. */
+/** Decodes an AF_BRIDGE RTM_NEWNEIGH or RTM_DELNEIGH message. Returns undefined for other messages. */
 export function decodeFdbEntry(message: NetlinkMessage): FdbEntry | undefined {
   if (message.type !== RTM_NEWNEIGH && message.type !== RTM_DELNEIGH) return undefined;
   const header = ndmsg.read(message.payload);
@@ -111,7 +105,7 @@ export function decodeFdbEntry(message: NetlinkMessage): FdbEntry | undefined {
     ...rest,
     link: header.link,
     mac,
-    // A bridge sets neither flag on the entries of its own table.
+    // Entries in a bridge's FDB are reported with neither flag set.
     owner: (header.flags & NTF_SELF) !== 0 ? "self" : "master",
     state: header.state,
     flags: header.flags & ~(NTF_SELF | NTF_MASTER),
@@ -119,11 +113,11 @@ export function decodeFdbEntry(message: NetlinkMessage): FdbEntry | undefined {
   };
 }
 
-/** Selects the entries that {@link listFdb} returns. An absent member matches everything. */
+/** Filter for {@link listFdb}. Omitted fields match anything. */
 export interface FdbFilter {
-  /** Index of the VXLAN link or of the bridge port. */
+  /** Interface index of the VXLAN link or bridge port. */
   readonly link?: number | undefined;
-  /** Index of the bridge. */
+  /** Interface index of the bridge. */
   readonly master?: number | undefined;
 }
 
@@ -140,7 +134,7 @@ function fdbDump({ link, master }: FdbFilter): NetlinkRequest {
   };
 }
 
-/** Returns the forwarding entries in the socket's namespace. Throws KernelError. */
+/** Returns the FDB entries in the socket's namespace. Throws KernelError. */
 export function listFdb(socket: NetlinkSocket, filter: FdbFilter = {}): FdbEntry[] {
   const { link, master } = filter;
   return dumpFiltered(socket, {

@@ -2,11 +2,11 @@ import { isKernelError } from "../../kernel-error.ts";
 import type { NetlinkMessage, NetlinkRequest } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 
-/** A dump that the kernel filters, and the same filter as a function for kernels that do not support it. */
+/** A dump that is filtered in the kernel, with a userspace fallback. */
 export interface FilteredDump<T> {
   /** The dump request with the filter. */
   readonly narrow: NetlinkRequest;
-  /** The dump request without the filter. For kernels before 4.20, and for families that refuse the filter. */
+  /** The unfiltered request, for kernels before 4.20 and families that reject the filter. */
   readonly wide: NetlinkRequest;
   readonly decode: (message: NetlinkMessage) => T | undefined;
   /** Whether a decoded value matches the filter. */
@@ -14,9 +14,9 @@ export interface FilteredDump<T> {
 }
 
 /**
- * Requests a filtered dump. Repeats it without the filter when the kernel does not support the filter. Drops all
- * entries that do not match. Returns no entries when the filter names a link or table that does not exist (ENODEV,
- * ENOENT). Throws KernelError for other refusals.
+ * Runs a filtered dump, falling back to a full dump if the kernel doesn't support the filter. Either way,
+ * only matching entries are returned. The result is empty if the filter refers to a missing link or table
+ * (ENODEV, ENOENT). Throws KernelError for other failures.
  */
 export function dumpFiltered<T>(socket: NetlinkSocket, dump: FilteredDump<T>): T[] {
   const keep = (message: NetlinkMessage) => {

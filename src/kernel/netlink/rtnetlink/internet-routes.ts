@@ -4,17 +4,17 @@ import type { NetlinkSocket } from "../socket.ts";
 import { RTM_DELROUTE, RTM_NEWROUTE } from "./protocol.ts";
 import { decodeRoute, type Route, RTM_F_CLONED, routeQuery } from "./route.ts";
 
-// A router may have a million routes of the Internet, which change all the time. They are recognised here without being decoded:
-// BGP has brought them, and their destination cannot be a private address.
+// A router may carry a million constantly changing Internet routes. This module identifies them without
+// decoding, as BGP-learned routes whose destination can't be a private address.
 
-/** RTPROT_ZEBRA, RTPROT_BIRD and RTPROT_BGP of include/uapi/linux/rtnetlink.h. */
+/** RTPROT_ZEBRA, RTPROT_BIRD and RTPROT_BGP from include/uapi/linux/rtnetlink.h. */
 const bgpProtocols = [11, 12, 186];
-/** The first bytes of private addresses: RFC 1918, RFC 6598, RFC 4193. */
+/** First octets of the private address ranges (RFC 1918, RFC 6598, RFC 4193). */
 const privateBytes = [10, 100, 172, 192, 0xfc, 0xfd];
 
 /** Offset of the low byte of nlmsg_type in a message. */
 const typeAt = 4;
-/** Offsets in a payload, bytes: rtm_dst_len, rtm_protocol, and the value of RTA_DST, which Linux writes right after RTA_TABLE. */
+/** Payload offsets of rtm_dst_len, rtm_protocol and the RTA_DST value, which follows RTA_TABLE. */
 const prefixLengthAt = 1;
 const protocolAt = 5;
 const destinationAt = 12 + 8 + 4;
@@ -27,7 +27,7 @@ function isInternetRoute({ payload }: NetlinkMessage): boolean {
   );
 }
 
-/** Returns the routes of all tables, without those of the Internet. Throws KernelError. */
+/** Returns the routes in all tables, excluding Internet routes learned over BGP. Throws KernelError. */
 export function listSiteRoutes(socket: NetlinkSocket): Route[] {
   const decode = (message: NetlinkMessage) => (isInternetRoute(message) ? undefined : decodeRoute(message));
   return ([4, 6] as const)
@@ -35,7 +35,7 @@ export function listSiteRoutes(socket: NetlinkSocket): Route[] {
     .filter(({ flags = 0 }) => (flags & RTM_F_CLONED) === 0);
 }
 
-/** Returns a classic BPF program that drops the notifications about routes which {@link listSiteRoutes} leaves out. */
+/** Returns a classic BPF filter that drops notifications for routes {@link listSiteRoutes} excludes. */
 export function siteRoutesFilter(): Buffer {
   const pass = [bpf.return, 0, 0, 0xffff_ffff] as const;
   const passUnless = (at: number, values: readonly number[]) => [

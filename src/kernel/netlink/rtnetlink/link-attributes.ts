@@ -14,16 +14,13 @@ import {
 } from "../wire.ts";
 import { AF_INET6 } from "./protocol.ts";
 
-/**
- * Positions in IFLA_INET6_CONF: DEVCONF_* of include/uapi/linux/ipv6.h. The names are those of the files in
- * /proc/sys/net/ipv6/conf/LINK.
- */
+/** Indices into IFLA_INET6_CONF (DEVCONF_* in include/uapi/linux/ipv6.h), keyed by sysctl name. */
 const positions = { accept_ra: 3, autoconf: 5, disable_ipv6: 26, ra_defrtr_metric: 52 } as const;
 
-/** IPv6 settings of a link, by the names of their files. An older kernel lacks some of them. */
+/** A link's IPv6 sysctls (/proc/sys/net/ipv6/conf/LINK). Some are missing on older kernels. */
 export type Ipv6Conf = { readonly [K in keyof typeof positions]?: number };
 
-/** IFLA_INET6_CONF: an array of all IPv6 settings of a link, 32 bits each. It can only be read. */
+/** IFLA_INET6_CONF: a read-only array of a link's IPv6 settings, as 32-bit integers. */
 const ipv6Conf: Codec<Ipv6Conf> = {
   write() {},
   read(bytes) {
@@ -38,16 +35,16 @@ const ipv6Conf: Codec<Ipv6Conf> = {
   },
 };
 
-const names = Object.keys(positions) as readonly (keyof typeof positions)[]; // these are all keys of positions
+const names = Object.keys(positions) as readonly (keyof typeof positions)[]; // Object.keys returns string[]
 
-/** struct ifinfomsg of include/uapi/linux/rtnetlink.h, the header of every link message. */
+/** struct ifinfomsg from include/uapi/linux/rtnetlink.h, the header of every link message. */
 export const ifinfomsg = struct({
   family: u8,
   pad: padding(1),
-  /** ARPHRD_* of include/uapi/linux/if_arp.h. */
+  /** ARPHRD_* from include/uapi/linux/if_arp.h. */
   type: u16,
   index: i32,
-  /** IFF_* of include/uapi/linux/if.h. */
+  /** IFF_* from include/uapi/linux/if.h. */
   flags: u32,
   /** Mask of the flags that a request changes. */
   change: u32,
@@ -58,7 +55,7 @@ export const IFF_LOOPBACK = 0x8;
 export const IFF_RUNNING = 0x40;
 export const IFF_PROMISC = 0x100;
 
-/** Operational status of a link (RFC 2863), IF_OPER_* of include/uapi/linux/if.h. */
+/** A link's RFC 2863 operational state (IF_OPER_* in include/uapi/linux/if.h). */
 export const operState = enumerated(u8, {
   unknown: 0,
   notpresent: 1,
@@ -69,10 +66,10 @@ export const operState = enumerated(u8, {
   up: 6,
 });
 
-/** How the kernel generates a link's IPv6 link-local address, IN6_ADDR_GEN_MODE_* of include/uapi/linux/if_link.h. */
+/** IPv6 link-local address generation mode (IN6_ADDR_GEN_MODE_* in include/uapi/linux/if_link.h). */
 export const addrGenMode = enumerated(u8, { eui64: 0, none: 1, "stable-privacy": 2, random: 3 });
 
-/** IFLA_AF_SPEC: one attribute per address family. It contains the attributes of that family, such as IFLA_INET6_*. */
+/** IFLA_AF_SPEC: one nested attribute per address family, holding settings such as IFLA_INET6_*. */
 const familySpecific = attributes({
   inet6: nested(
     AF_INET6,
@@ -80,7 +77,7 @@ const familySpecific = attributes({
   ),
 });
 
-/** IFLA_* of include/uapi/linux/if_link.h that both a link and the peer of a veth pair may have. */
+/** The IFLA_* attributes (include/uapi/linux/if_link.h) shared by links and veth peers. */
 export const commonLinkAttributes = {
   mac: attribute(1, linkLayerAddress),
   name: attribute(3, text),

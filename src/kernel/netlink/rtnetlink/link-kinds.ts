@@ -19,7 +19,7 @@ import {
 import { commonLinkAttributes, ifinfomsg } from "./link-attributes.ts";
 import { AF_UNSPEC } from "./protocol.ts";
 
-/** The kind of a link with the settings that are specific to this kind. */
+/** A link type and its type-specific settings. */
 export type LinkKind =
   | ({ readonly kind: "bridge" } & BridgeOptions)
   | ({ readonly kind: "veth" } & VethOptions)
@@ -31,38 +31,32 @@ export type LinkKind =
   | { readonly kind: "dummy" }
   | { readonly kind: "ifb" }
   | { readonly kind: "wireguard" }
-  /** A kind that is not declared here. The link is created with the kernel's defaults. */
+  /** Any other link type. Created with the kernel's default settings. */
   | { readonly kind: "other"; readonly name: string };
 
-/** Returns the kernel's name of a kind, such as `bridge`. */
+/** Returns the kernel's name for a link type, such as `bridge`. */
 export function kindName(kind: LinkKind): string {
   return kind.kind === "other" ? kind.name : kind.kind;
 }
 
-/**
- * IFLA_BR_* of include/uapi/linux/if_link.h. In a request, absent options keep their values. A dump contains all
- * options.
- */
+/** IFLA_BR_* from include/uapi/linux/if_link.h. Omitted options are left unchanged; dumps include all. */
 export const bridgeOptions = attributes({
-  /** Time for which a port listens and learns before it forwards, ms. Has no effect without STP. */
+  /** Time a port spends listening and learning before it forwards. Only applies with STP. */
   forwardDelayMs: attribute(1, clockTicks),
   helloTimeMs: attribute(2, clockTicks),
   maxAgeMs: attribute(3, clockTicks),
-  /** Lifetime of a learned FDB entry, ms. */
+  /** Lifetime of a learned FDB entry. */
   ageingTimeMs: attribute(4, clockTicks),
-  /** IFLA_BR_STP_STATE: 0 off, 1 STP in the kernel, 2 STP by a daemon. */
+  /** IFLA_BR_STP_STATE: 0 for off, 1 for kernel STP, 2 for userspace STP. */
   stp: attribute(5, u32),
   priority: attribute(6, u16),
   vlanFiltering: attribute(7, bool8),
   vlanProtocol: attribute(8, vlanProtocol),
-  /** Bit X forwards the link-local multicast group 01:80:c2:00:00:0X. */
+  /** Setting bit X forwards the link-local multicast group 01:80:c2:00:00:0X. */
   groupForwardMask: attribute(9, u16),
   multicastSnooping: attribute(23, bool8),
   multicastQuerier: attribute(25, bool8),
-  /**
-   * The nfCall options send bridged frames through netfilter's IPv4, IPv6 and ARP hooks. The sysctls of br_netfilter do
-   * the same for all bridges.
-   */
+  /** Per-bridge br_netfilter switches that pass bridged frames through the IPv4, IPv6 and ARP hooks. */
   nfCallIptables: attribute(36, bool8),
   nfCallIp6tables: attribute(37, bool8),
   nfCallArptables: attribute(38, bool8),
@@ -70,29 +64,25 @@ export const bridgeOptions = attributes({
   defaultPvid: attribute(39, u16),
 });
 
-/** Settings of a bridge. */
 export type BridgeOptions = Attributes<typeof bridgeOptions>;
 
-/**
- * The second end of a new veth pair. Unlike the first end, it cannot be created up, because the kernel refuses the
- * request with ENOTCONN. It also cannot be created as a bridge port.
- */
+/** The peer end of a new veth pair. It can't be created up (ENOTCONN) or as a bridge port. */
 export interface VethPeer {
   readonly name?: string | undefined;
-  /** Link index in its namespace. The kernel ignores it unless the request also sets the index of the first end. */
+  /** Interface index in the peer's namespace. Ignored unless the primary end's index is also set. */
   readonly index?: number | undefined;
   readonly mac?: MacAddress | undefined;
-  /** Bytes. */
+  /** In bytes. */
   readonly mtu?: number | undefined;
   readonly txQueueLength?: number | undefined;
   readonly group?: number | undefined;
   readonly numTxQueues?: number | undefined;
   readonly numRxQueues?: number | undefined;
-  /** Namespace in which the end is created; the namespace of the first end when absent. */
+  /** Namespace to create the peer in. Defaults to the primary end's namespace. */
   readonly netnsFd?: number | undefined;
 }
 
-/** Settings of a veth pair. Only requests contain the peer. A dump reports the peer's index as `lower` of the link. */
+/** veth settings. `peer` is only used in requests; dumps report the peer's index in `lower`. */
 export interface VethOptions {
   readonly peer?: VethPeer | undefined;
 }
@@ -113,59 +103,58 @@ const peerCodec: Codec<VethPeer> = {
   },
 };
 
-/** VETH_INFO_PEER of include/uapi/linux/veth.h. */
+/** VETH_INFO_PEER from include/uapi/linux/veth.h. */
 const vethOptions: Codec<VethOptions> = attributes({ peer: attribute(1, peerCodec) });
 
-/** IFLA_VLAN_* of include/uapi/linux/if_link.h. */
+/** IFLA_VLAN_* from include/uapi/linux/if_link.h. */
 export const vlanOptions = attributes({
-  /** VLAN id, 0 to 4094. */
+  /** VLAN ID, 0 to 4094. */
   id: attribute(1, u16),
   /** struct ifla_vlan_flags: VLAN_FLAG_*. Only the flags in `mask` change. */
   flags: attribute(2, struct({ flags: u32, mask: u32 })),
   protocol: attribute(5, vlanProtocol),
 });
 
-/** Settings of a VLAN link. The parent link is the `lower` of the link. */
+/** VLAN settings. The parent interface is set in the link's `lower` field. */
 export type VlanOptions = Attributes<typeof vlanOptions>;
 
-/** Mode of a macvlan link, enum macvlan_mode of include/uapi/linux/if_link.h. */
+/** enum macvlan_mode from include/uapi/linux/if_link.h. */
 const macvlanMode = enumerated(u32, { private: 1, vepa: 2, bridge: 4, passthru: 8, source: 16 });
 
-/** IFLA_MACVLAN_* of include/uapi/linux/if_link.h. */
+/** IFLA_MACVLAN_* from include/uapi/linux/if_link.h. */
 export const macvlanOptions = attributes({
   mode: attribute(1, macvlanMode),
   flags: attribute(2, u16),
 });
 
-/** Settings of a macvlan link. The parent link is the `lower` of the link. */
+/** macvlan settings. The parent interface is set in the link's `lower` field. */
 export type MacvlanOptions = Attributes<typeof macvlanOptions>;
 
-/** Mode of an ipvlan link, enum ipvlan_mode of include/uapi/linux/if_link.h. */
+/** enum ipvlan_mode from include/uapi/linux/if_link.h. */
 const ipvlanMode = enumerated(u16, { l2: 0, l3: 1, l3s: 2 });
 
-/** Flags of an ipvlan link. Without either flag the link is in the mode that ip-link(8) calls `bridge`. */
+/** ipvlan flags. Setting neither is what ip-link(8) calls `bridge`. */
 export const IPVLAN_F_PRIVATE = 1;
 export const IPVLAN_F_VEPA = 2;
 
-/** IFLA_IPVLAN_* of include/uapi/linux/if_link.h. */
+/** IFLA_IPVLAN_* from include/uapi/linux/if_link.h. */
 export const ipvlanOptions = attributes({
   mode: attribute(1, ipvlanMode),
   flags: attribute(2, u16),
 });
 
-/** Settings of an ipvlan link. The parent link is the `lower` of the link. */
+/** ipvlan settings. The parent interface is set in the link's `lower` field. */
 export type IpvlanOptions = Attributes<typeof ipvlanOptions>;
 
-/** IFLA_VRF_TABLE of include/uapi/linux/if_link.h. */
+/** IFLA_VRF_TABLE from include/uapi/linux/if_link.h. */
 export const vrfOptions = attributes({ table: attribute(1, u32) });
 
-/** Settings of a VRF: its routing table. */
 export type VrfOptions = Attributes<typeof vrfOptions>;
 
-/** `df` of a VXLAN link: a packet may be fragmented on its way if the packet inside may be (enum ifla_vxlan_df). */
+/** VXLAN `df` mode that copies the Don't Fragment bit from the inner packet (enum ifla_vxlan_df). */
 export const VXLAN_DF_INHERIT = 2;
 
-/** IFLA_VXLAN_* of include/uapi/linux/if_link.h. IPv4 and IPv6 addresses have different numbers. */
+/** IFLA_VXLAN_* from include/uapi/linux/if_link.h. IPv4 and IPv6 addresses use separate attributes. */
 const vxlanAttributes = attributes({
   id: attribute(1, u32),
   remote4: attribute(2, ipAddress),
@@ -196,25 +185,24 @@ const vxlanAttributes = attributes({
 type VxlanAttributes = Attributes<typeof vxlanAttributes>;
 
 /**
- * Settings of a VXLAN link:
+ * VXLAN link settings:
  *
  * - `id`: the VNI.
- * - `remote`: the default destination, a VTEP or a multicast group.
+ * - `remote`: the default destination, either a VTEP or a multicast group.
  * - `local`: the source address.
- * - `link`: the index of the underlay link.
- * - `port`: the UDP port. The kernel's default is 8472; IANA assigned 4789.
- * - `sourcePorts`: the UDP source ports, from `low` up to before `high`. With 0 for both, the host's ephemeral ports.
- * - `limit`: the maximum number of FDB entries; 0 for no limit.
+ * - `link`: the underlay interface index.
+ * - `port`: the UDP port. The kernel defaults to 8472; the IANA port is 4789.
+ * - `sourcePorts`: the UDP source port range [`low`, `high`). If both are 0, the ephemeral range.
+ * - `limit`: the maximum number of FDB entries, or 0 for no limit.
  *
- * Only `learning`, `ageingSeconds` and the destination can be changed later. The kernel does not report unspecified
- * addresses, so they are absent.
+ * Only `learning`, `ageingSeconds` and the destination can be changed after creation. Dumps omit unspecified
+ * addresses.
  */
 export type VxlanOptions = Omit<VxlanAttributes, "remote4" | "remote6" | "local4" | "local6"> & {
   readonly remote?: IpAddress | undefined;
   readonly local?: IpAddress | undefined;
 };
 
-/** The codec of {@link VxlanOptions}. */
 const vxlanOptions: Codec<VxlanOptions> = {
   write(writer, { remote, local, ...rest }) {
     vxlanAttributes.write(writer, {
@@ -229,7 +217,7 @@ const vxlanOptions: Codec<VxlanOptions> = {
   },
 };
 
-/** Spanning-tree state of a port, BR_STATE_* of include/uapi/linux/if_bridge.h. */
+/** A port's spanning tree state (BR_STATE_* in include/uapi/linux/if_bridge.h). */
 const portState = enumerated(u8, {
   disabled: 0,
   listening: 1,
@@ -239,20 +227,20 @@ const portState = enumerated(u8, {
 });
 
 /**
- * IFLA_BRPORT_* of include/uapi/linux/if_link.h, inside IFLA_INFO_SLAVE_DATA or IFLA_PROTINFO. In a request, absent
- * options keep their values. A dump contains all options that the kernel knows.
+ * IFLA_BRPORT_* from include/uapi/linux/if_link.h, nested in IFLA_INFO_SLAVE_DATA or IFLA_PROTINFO. Options
+ * omitted from a request are left unchanged. Dumps include every option the kernel supports.
  */
 export const bridgePortOptions = attributes({
   state: attribute(1, portState),
   priority: attribute(2, u16),
   cost: attribute(3, u32),
-  /** IFLA_BRPORT_MODE: frames may leave by the port on which they arrived. */
+  /** IFLA_BRPORT_MODE: allows frames to be sent back out the port they arrived on. */
   hairpin: attribute(4, bool8),
   bpduGuard: attribute(5, bool8),
   rootBlock: attribute(6, bool8),
   fastLeave: attribute(7, bool8),
   learning: attribute(8, bool8),
-  /** Frames to unknown addresses are also sent to this port. */
+  /** Floods unknown unicast frames to this port. */
   unicastFlood: attribute(9, bool8),
   proxyArp: attribute(10, bool8),
   multicastFlood: attribute(27, bool8),
@@ -260,21 +248,21 @@ export const bridgePortOptions = attributes({
   vlanTunnel: attribute(29, bool8),
   broadcastFlood: attribute(30, bool8),
   groupForwardMask: attribute(31, u16),
-  /** The bridge answers ARP and neighbour discovery from the neighbour table instead of flooding them. */
+  /** The bridge answers ARP and NDP requests from its neighbor table instead of flooding them. */
   neighbourSuppress: attribute(32, bool8),
   /** An isolated port exchanges frames only with ports that are not isolated. */
   isolated: attribute(33, bool8),
   locked: attribute(39, bool8),
 });
 
-/** Settings of a link as a bridge port. */
+/** A link's bridge port settings. */
 export type BridgePort = Attributes<typeof bridgePortOptions>;
 
 type KnownKind = Exclude<LinkKind["kind"], "other">;
 
 const nothing: Codec<object> = { write: () => {}, read: () => ({}) };
 
-// The keys are the kernel's names of the kinds (IFLA_INFO_KIND).
+// Keyed by the kernel's link type name (IFLA_INFO_KIND).
 const dataCodecs: Readonly<Record<KnownKind, Codec<object>>> = {
   bridge: bridgeOptions,
   veth: vethOptions,
@@ -292,19 +280,19 @@ function isKnownKind(name: string): name is KnownKind {
   return Object.hasOwn(dataCodecs, name);
 }
 
-/** IFLA_LINKINFO: the link's kind, and its settings as a bridge port. */
+/** IFLA_LINKINFO: a link's type and bridge port settings. */
 export interface LinkInfo {
   readonly kind?: LinkKind | undefined;
   readonly port?: BridgePort | undefined;
 }
 
-/** IFLA_INFO_* of include/uapi/linux/if_link.h. */
+/** IFLA_INFO_* from include/uapi/linux/if_link.h. */
 const IFLA_INFO_KIND = 1;
 const IFLA_INFO_DATA = 2;
 const IFLA_INFO_SLAVE_KIND = 4;
 const IFLA_INFO_SLAVE_DATA = 5;
 
-/** The codec of {@link LinkInfo}. The kind determines the codec of the data that follows it. */
+/** Codec for {@link LinkInfo}. The link type determines how the nested data is encoded. */
 export const linkInfo: Codec<LinkInfo> = {
   write(writer, { kind, port }) {
     if (kind !== undefined) {
@@ -338,5 +326,5 @@ export const linkInfo: Codec<LinkInfo> = {
 function readKind(name: string, data: Buffer | undefined): LinkKind {
   if (!isKnownKind(name)) return { kind: "other", name };
   const options = data === undefined ? {} : dataCodecs[name].read(data);
-  return { ...options, kind: name } as LinkKind; // the codec of this kind read the options
+  return { ...options, kind: name } as LinkKind; // decoded by the matching codec
 }

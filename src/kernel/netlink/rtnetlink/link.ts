@@ -16,61 +16,57 @@ import {
 import { type BridgePort, kindName, type LinkKind, linkInfo } from "./link-kinds.ts";
 import { AF_UNSPEC, RTM_DELLINK, RTM_GETLINK, RTM_NEWLINK, RTM_SETLINK } from "./protocol.ts";
 
-/** Names a link in the socket's namespace, by its index or by its name. */
+/** An interface index or name in the socket's namespace. */
 export type LinkRef = number | string;
 
 const linkAttributes = attributes({ ...commonLinkAttributes, linkInfo: nested(18, linkInfo) });
 
-/** Settings that every kind of link has. In a change, absent settings keep their values. */
+/** Settings common to all link types. In an update, omitted settings are left unchanged. */
 export interface LinkSettings {
   readonly mac?: MacAddress | undefined;
-  /** Bytes. */
+  /** In bytes. */
   readonly mtu?: number | undefined;
-  /** Packets. */
+  /** In packets. */
   readonly txQueueLength?: number | undefined;
-  /** Index of the bridge or VRF that the link joins as a port; 0 removes the link from it. */
+  /** Index of the bridge or VRF to attach the link to, or 0 to detach it. */
   readonly master?: number | undefined;
-  /** IFLA_GROUP: the number of the link's group. One request can delete all links of a group. */
+  /** Link group (IFLA_GROUP). An entire group can be deleted with one request. */
   readonly group?: number | undefined;
   readonly up?: boolean | undefined;
-  /** Open descriptor of the namespace in which the link is created or to which it moves. */
+  /** File descriptor of the namespace to create the link in or move it to. */
   readonly netnsFd?: number | undefined;
 }
 
-/** Describes a link to create. */
 export interface NewLink extends LinkSettings {
   /** At most 15 bytes. */
   readonly name: string;
   readonly kind: LinkKind;
   /**
-   * Index of the new link. Later messages in the same datagram can refer to the link by this index. Any number up to
-   * 2^31-1 that is free in the link's namespace is allowed; the kernel itself counts up from 1. Fails with EBUSY or
-   * EEXIST when the index is taken.
+   * Explicit interface index, which lets later messages in the same datagram refer to the new link. Any
+   * unused value up to 2^31-1 is allowed; the kernel's own indexes count up from 1. Fails with EBUSY or
+   * EEXIST if the index is in use.
    */
   readonly index?: number | undefined;
-  /** IFLA_LINK: index of the parent link of a macvlan, ipvlan or VLAN link. */
+  /** IFLA_LINK: parent interface index for a macvlan, ipvlan or VLAN link. */
   readonly lower?: number | undefined;
-  /**
-   * Id of the namespace of `lower`, as assigned in the socket's namespace. Absent when `lower` is in the socket's
-   * namespace.
-   */
+  /** The netnsid of `lower` as seen from the socket's namespace. Omit if it is in the same namespace. */
   readonly lowerNetnsId?: number | undefined;
   readonly numTxQueues?: number | undefined;
   readonly numRxQueues?: number | undefined;
 }
 
-/** A change of an existing link. */
+/** An update to an existing link. */
 export interface LinkChange extends LinkSettings {
-  /** New name. The request must then identify the link by its index. Before Linux 6.2 the link must also be down. */
+  /** New name. Requires referring to the link by index and, before Linux 6.2, that the link is down. */
   readonly name?: string | undefined;
-  /** A description for people; an empty string removes it. The kernel ignores it in the request that creates a link. */
+  /** Human-readable description; an empty string clears it. Can't be set at creation time. */
   readonly alias?: string | undefined;
-  /** New index in the namespace to which the link moves. */
+  /** Interface index to use in the destination namespace when moving the link. */
   readonly newIndex?: number | undefined;
   readonly addrGenMode?: Value<typeof addrGenMode> | undefined;
-  /** New settings specific to the link's kind. The kind itself cannot change. */
+  /** New type-specific settings. The link type itself can't be changed. */
   readonly kind?: LinkKind | undefined;
-  /** Settings as a bridge port. The link must already be a port; setting `master` in the same request is too late. */
+  /** Bridge port settings. The link must already be attached; setting `master` here is too late. */
   readonly port?: BridgePort | undefined;
 }
 
@@ -78,7 +74,7 @@ export interface LinkChange extends LinkSettings {
 export interface Link {
   readonly index: number;
   readonly name: string;
-  /** ARPHRD_* of include/uapi/linux/if_arp.h; 1 is Ethernet. */
+  /** ARPHRD_* from include/uapi/linux/if_arp.h; 1 is Ethernet. */
   readonly type: number;
   /** IFF_*. */
   readonly flags: number;
@@ -93,16 +89,16 @@ export interface Link {
   readonly alias?: string | undefined;
   /** Index of the link's bridge, bond or VRF. */
   readonly master?: number | undefined;
-  /** IFLA_LINK: index of the parent link, or of the other end of a veth pair. */
+  /** IFLA_LINK: index of the parent interface or veth peer. */
   readonly lower?: number | undefined;
-  /** Id of the namespace of `lower`, if that is another namespace. The id is valid only in the socket's namespace. */
+  /** The netnsid of `lower` if it is in another namespace. Only valid in the socket's namespace. */
   readonly lowerNetnsId?: number | undefined;
   readonly addrGenMode?: Value<typeof addrGenMode> | undefined;
   /** Absent when the kernel or the link has no IPv6. */
   readonly ipv6Conf?: Ipv6Conf | undefined;
-  /** Absent for lo and for hardware. */
+  /** Absent for lo and physical interfaces. */
   readonly kind?: LinkKind | undefined;
-  /** Settings as a bridge port. */
+  /** Present if the link is a bridge port. */
   readonly port?: BridgePort | undefined;
 }
 
@@ -131,28 +127,28 @@ function linkMessage(message: LinkMessage): NetlinkRequest {
   };
 }
 
-/** Returns how a request identifies a link: by an index in its header, or by IFLA_IFNAME and index 0. */
+/** Returns the request fields that identify a link: either the header index, or IFLA_IFNAME. */
 function named(link: LinkRef): { object: string; index: number; attributes: { name?: string } } {
   if (typeof link === "number") return { object: `link ${link}`, index: link, attributes: {} };
   return { object: `link ${link}`, index: 0, attributes: { name: link } };
 }
 
 /**
- * Builds the RTM_NEWLINK request that creates a link. Fails with EEXIST when the name is taken.
+ * Builds an RTM_NEWLINK request that creates a link. Fails with EEXIST if the name is in use.
  *
- * The kernel takes the index, name, MAC address, MTU, group, queue length, master, `up` and the namespace from this
- * request. For the second end of a veth pair it takes everything in {@link VethPeer}. So a single datagram can create a
- * bridge with its addresses:
+ * The request can set the index, name, MAC address, MTU, group, queue length, master, `up` and namespace,
+ * plus everything in {@link VethPeer} for a veth peer. One datagram can therefore create a bridge and assign
+ * its addresses:
  *
- *     socket.request([
- *       createLink({ name: "br0", kind: { kind: "bridge" }, index: 1000001, up: true }),
- *       addAddress({ link: 1000001, address: parseInterfaceAddress("10.0.0.1/24") }),
- *     ]);
+ *    socket.request([
+ *      createLink({ name: "br0", kind: { kind: "bridge" }, index: 1000001, up: true }),
+ *      addAddress({ link: 1000001, address: parseInterfaceAddress("10.0.0.1/24") }),
+ *    ]);
  *
- * Either end of a veth pair can be the first. If the end in the sandbox is the first, `netnsFd` creates it there, and
- * it is up at once. The next message can make the other end a bridge port, by its name or index.
+ * Either end of a veth pair can be the primary. If it is the sandbox end, `netnsFd` creates it in the
+ * sandbox, already up, and the next message can attach the peer to a bridge by name or index.
  *
- * The alias, `addrGenMode` and port settings require {@link changeLink}. Both requests may be in the same datagram.
+ * The alias, `addrGenMode` and port settings require {@link changeLink}, which can go in the same datagram.
  */
 export function createLink(link: NewLink): NetlinkRequest {
   const { index = 0, up, kind, ...rest } = link;
@@ -168,8 +164,8 @@ export function createLink(link: NewLink): NetlinkRequest {
 }
 
 /**
- * Builds the request that changes a link. If it identifies the link by name, it may be in the same datagram as the
- * request that creates the link. If the kernel refuses one setting, the settings that it applied before remain.
+ * Builds a request that updates a link. A request by name can share a datagram with the one that creates the
+ * link. Updates aren't atomic: if the kernel rejects one setting, those already applied remain in effect.
  */
 export function changeLink(link: LinkRef, change: LinkChange): NetlinkRequest {
   const { up, kind, port, addrGenMode: mode, ...rest } = change;
@@ -177,7 +173,7 @@ export function changeLink(link: LinkRef, change: LinkChange): NetlinkRequest {
   if (typeof link === "string" && rest.name !== undefined) {
     throw new TypeError(`link ${link} cannot be renamed by name: give its index`);
   }
-  // RTM_SETLINK ignores IFLA_LINKINFO. RTM_NEWLINK reads it, and creates no link without NLM_F_CREATE.
+  // RTM_SETLINK ignores IFLA_LINKINFO, so use RTM_NEWLINK, which only updates without NLM_F_CREATE.
   const special = kind !== undefined || port !== undefined;
   return linkMessage({
     call: special ? "RTM_NEWLINK" : "RTM_SETLINK",
@@ -194,25 +190,22 @@ export function changeLink(link: LinkRef, change: LinkChange): NetlinkRequest {
   });
 }
 
-/** Builds the request that changes the settings of a bridge port. Short for {@link changeLink}. */
+/** Shorthand for a {@link changeLink} request that only updates bridge port settings. */
 export function setBridgePort(link: LinkRef, port: BridgePort): NetlinkRequest {
   return changeLink(link, { port });
 }
 
-/**
- * Builds the RTM_DELLINK request. Deleting one end of a veth pair deletes both. Fails with ENODEV when the link does
- * not exist.
- */
+/** Builds an RTM_DELLINK request, which also deletes a veth's peer. Fails with ENODEV if not found. */
 export function deleteLink(link: LinkRef): NetlinkRequest {
   return linkMessage({ call: "RTM_DELLINK", type: RTM_DELLINK, ...named(link) });
 }
 
 /**
- * Builds the RTM_DELLINK request that deletes all links of a group. For veth pairs this takes about as long as a single
- * deletion (17 ms for 20 pairs). Each bridge takes 17 ms of its own, during which the kernel holds its RTNL lock.
+ * Builds an RTM_DELLINK request that deletes every link in a group. For veth pairs this takes about as long
+ * as a single deletion (17 ms for 20 pairs). Each bridge adds another 17 ms, with the RTNL lock held.
  *
- * Fails with ENODEV when the group is empty. Fails with EOPNOTSUPP, and deletes nothing, when the group contains
- * hardware or lo. Fails with EPERM for group 0, because every link is in this group by default.
+ * Fails with ENODEV if the group is empty, with EOPNOTSUPP (deleting nothing) if it contains lo or a physical
+ * interface, and with EPERM for the default group 0.
  */
 export function deleteLinkGroup(group: number): NetlinkRequest {
   return linkMessage({
@@ -224,10 +217,7 @@ export function deleteLinkGroup(group: number): NetlinkRequest {
   });
 }
 
-/**
- * Decodes RTM_NEWLINK or RTM_DELLINK. Returns undefined for other messages, and for the messages of a bridge about its
- * ports (AF_BRIDGE).
- */
+/** Decodes RTM_NEWLINK or RTM_DELLINK. Returns undefined for AF_BRIDGE port events and other messages. */
 export function decodeLink(message: NetlinkMessage): Link | undefined {
   if (message.type !== RTM_NEWLINK && message.type !== RTM_DELLINK) return undefined;
   const { payload } = message;
@@ -260,29 +250,23 @@ function linkFrom(header: Value<typeof ifinfomsg>, found: Attributes<typeof link
   };
 }
 
-/**
- * Returns an object with the member `name`, or without it when the value is undefined. So two readings of the same link
- * are deeply equal.
- */
+/** Returns `{ [name]: value }`, or `{}` for undefined, so that decoded links compare as deeply equal. */
 function present<K extends string, T>(name: K, value: T | undefined): { readonly [N in K]?: T } {
   return value === undefined ? {} : ({ [name]: value } as { [N in K]: T }); // the only key is `name`
 }
 
-/** Selects the links that {@link listLinks} returns. An absent member matches everything. */
+/** Filter for {@link listLinks}. Omitted fields match anything. */
 export interface LinkFilter {
-  /** Index of the bridge or VRF that has the links as ports. */
+  /** Index of the bridge or VRF that the links are attached to. */
   readonly master?: number | undefined;
-  /** The kernel's name of the links' kind, such as `veth`. */
+  /** The kernel's link type name, such as `veth`. */
   readonly kind?: string | undefined;
   readonly group?: number | undefined;
-  /** Asks for the links of the namespace with this id, instead of the socket's. The kernel answers EINVAL if there is none. */
+  /** Lists the namespace with this netnsid instead of the socket's. Fails with EINVAL if it is unknown. */
   readonly netnsId?: number | undefined;
 }
 
-/**
- * RTEXT_FILTER_SKIP_STATS of include/uapi/linux/rtnetlink.h: omit the statistics. They would be most of the answer, and
- * nothing reads them.
- */
+/** Omits link statistics, which are unused and would dominate the reply (include/uapi/linux/rtnetlink.h). */
 const RTEXT_FILTER_SKIP_STATS = 8;
 
 const queryAttributes = attributes({
@@ -312,7 +296,7 @@ function query(index: number, name: string | undefined, filter: LinkFilter, obje
   };
 }
 
-/** Returns the links of the socket's namespace. Throws KernelError. */
+/** Returns the links in the socket's namespace. Throws KernelError. */
 export function listLinks(socket: NetlinkSocket, filter: LinkFilter = {}): Link[] {
   const wide = query(0, undefined, { netnsId: filter.netnsId }, "links");
   const narrowed = filter.master !== undefined || filter.kind !== undefined;
@@ -327,7 +311,7 @@ export function listLinks(socket: NetlinkSocket, filter: LinkFilter = {}): Link[
   });
 }
 
-/** Returns one link; undefined when it does not exist. Throws KernelError. */
+/** Returns a link, or undefined if it doesn't exist. Throws KernelError. */
 export function getLink(socket: NetlinkSocket, link: LinkRef): Link | undefined {
   const request =
     typeof link === "number"
@@ -336,17 +320,17 @@ export function getLink(socket: NetlinkSocket, link: LinkRef): Link | undefined 
   return socket.get(request, decodeLink, ["ENODEV"]);
 }
 
-/** Whether a link receives frames to all MAC addresses. */
+/** A link's promiscuous mode state. */
 export interface Promiscuity {
-  /** IFLA_PROMISCUITY: the number of users that have requested promiscuous mode. */
+  /** IFLA_PROMISCUITY: the reference count for promiscuous mode. */
   readonly count: number;
-  /** Whether one of these requests is the flag IFF_PROMISC, which `ip link set promisc on` sets. */
+  /** Whether the count includes the IFF_PROMISC flag, as set by `ip link set promisc on`. */
   readonly byFlag: boolean;
 }
 
 const promiscuityAttributes = attributes({ promiscuity: attribute(30, u32) });
 
-/** Returns the {@link Promiscuity} of one link; undefined when the link does not exist. Throws KernelError. */
+/** Returns a link's {@link Promiscuity}, or undefined if the link doesn't exist. Throws KernelError. */
 export function getPromiscuity(socket: NetlinkSocket, name: string): Promiscuity | undefined {
   const decode = ({ payload }: NetlinkMessage): Promiscuity => ({
     count: promiscuityAttributes.read(payload.subarray(ifinfomsg.size)).promiscuity ?? 0,

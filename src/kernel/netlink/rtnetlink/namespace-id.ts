@@ -4,13 +4,12 @@ import type { NetlinkSocket } from "../socket.ts";
 import { i32, padding, struct, u8, u32 } from "../wire.ts";
 import { AF_UNSPEC, RTM_GETNSID, RTM_NEWNSID } from "./protocol.ts";
 
-/** struct rtgenmsg of include/uapi/linux/rtnetlink.h, padded to the start of the attributes. */
+/** struct rtgenmsg from include/uapi/linux/rtnetlink.h, padded for attribute alignment. */
 const rtgenmsg = struct({ family: u8, pad: padding(3) });
 
-/** NETNSA_* of include/uapi/linux/net_namespace.h. */
+/** NETNSA_* from include/uapi/linux/net_namespace.h. */
 const namespaceAttributes = attributes({ id: attribute(1, i32), fd: attribute(3, u32) });
 
-/** The id that the kernel reports for a namespace without an id. */
 const NETNSA_NSID_NOT_ASSIGNED = -1;
 
 function namespaceRequest(call: string, type: number, fd: number, id?: number): NetlinkRequest {
@@ -27,21 +26,21 @@ function namespaceRequest(call: string, type: number, fd: number, id?: number): 
 }
 
 /**
- * Builds the RTM_NEWNSID request that gives another namespace an id in the socket's namespace. Links refer to the
- * namespace by this id, see {@link Link.lowerNetnsId}. The kernel chooses the id when `id` is absent. Fails with EEXIST
- * when the namespace already has an id.
+ * Builds an RTM_NEWNSID request that assigns a netnsid to a peer namespace. Links use this ID to refer to it;
+ * see {@link Link.lowerNetnsId}. If `id` is omitted, the kernel picks one. Fails with EEXIST if the namespace
+ * already has an ID.
  */
 export function assignNamespaceId(fd: number, id: number = NETNSA_NSID_NOT_ASSIGNED): NetlinkRequest {
   return namespaceRequest("RTM_NEWNSID", RTM_NEWNSID, fd, id);
 }
 
-/** Returns the id of another namespace in the socket's namespace; undefined when it has none. Throws KernelError. */
+/** Returns the netnsid of a peer namespace, or undefined if none is assigned. Throws KernelError. */
 export function namespaceIdOf(socket: NetlinkSocket, fd: number): number | undefined {
   const id = socket.get(namespaceRequest("RTM_GETNSID", RTM_GETNSID, fd), decodeNamespaceId, []);
   return id === NETNSA_NSID_NOT_ASSIGNED ? undefined : id;
 }
 
-/** Returns the ids that other namespaces have in the socket's namespace. Throws KernelError. */
+/** Returns all netnsids assigned in the socket's namespace. Throws KernelError. */
 export function listNamespaceIds(socket: NetlinkSocket): readonly number[] {
   const request: NetlinkRequest = {
     type: RTM_GETNSID,

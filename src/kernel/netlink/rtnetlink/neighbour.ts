@@ -13,7 +13,7 @@ import {
   RTM_NEWNEIGH,
 } from "./protocol.ts";
 
-/** struct ndmsg of include/uapi/linux/neighbour.h. */
+/** struct ndmsg from include/uapi/linux/neighbour.h. */
 export const ndmsg = struct({
   family: u8,
   pad: padding(3),
@@ -23,7 +23,7 @@ export const ndmsg = struct({
   type: u8,
 });
 
-/** NDA_* of include/uapi/linux/neighbour.h. Neighbours and FDB entries share these attributes. */
+/** NDA_* from include/uapi/linux/neighbour.h. Shared by neighbor and FDB entries. */
 export const neighbourAttributes = attributes({
   destination: attribute(1, ipAddress),
   mac: attribute(2, linkLayerAddress),
@@ -36,29 +36,29 @@ export const neighbourAttributes = attributes({
   protocol: attribute(12, u8),
 });
 
-/** States of an entry, include/uapi/linux/neighbour.h. */
+/** Neighbor states from include/uapi/linux/neighbour.h. */
 export const NUD_NOARP = 0x40;
 export const NUD_PERMANENT = 0x80;
 
-/** The entry belongs to the link itself: to a VXLAN link's FDB, or to a bridge's own addresses. */
+/** The entry belongs to the device itself, such as a VXLAN FDB entry or a bridge's local address. */
 export const NTF_SELF = 0x02;
-/** The entry belongs to the bridge that has the link as a port. */
+/** The entry belongs to the bridge that the link is attached to. */
 export const NTF_MASTER = 0x04;
 export const NTF_PROXY = 0x08;
 export const NTF_STICKY = 0x40;
 
-/** An entry of the ARP or neighbour discovery table. */
+/** An entry in the neighbor (ARP or NDP) table. */
 export interface Neighbour {
-  /** Index of the link. */
+  /** Interface index. */
   readonly link: number;
   readonly address: IpAddress;
-  /** Absent in proxy entries, and while the kernel has not resolved the address. */
+  /** Absent for proxy entries and unresolved addresses. */
   readonly mac?: MacAddress | undefined;
-  /** NUD_*. NUD_PERMANENT when absent in a request that creates an entry. */
+  /** NUD_*. Defaults to NUD_PERMANENT when creating an entry. */
   readonly state?: number | undefined;
-  /** NTF_*: NTF_PROXY and others, from include/uapi/linux/neighbour.h. */
+  /** NTF_* flags such as NTF_PROXY, from include/uapi/linux/neighbour.h. */
   readonly flags?: number | undefined;
-  /** NDA_PROTOCOL: the origin of the entry, RTPROT_*. */
+  /** NDA_PROTOCOL: who added the entry, as an RTPROT_* value. */
   readonly protocol?: number | undefined;
 }
 
@@ -81,22 +81,17 @@ function neighbourRequest(call: string, type: number, flags: number, one: Neighb
   };
 }
 
-/** Builds the RTM_NEWNEIGH request that creates or changes an entry. */
+/** Builds an RTM_NEWNEIGH request that creates or replaces an entry. */
 export function replaceNeighbour(neighbour: Neighbour): NetlinkRequest {
   return neighbourRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, neighbour);
 }
 
-/**
- * Builds the RTM_DELNEIGH request. Fails with ENOENT when the entry does not exist. A proxy entry requires NTF_PROXY in
- * `flags`.
- */
+/** Builds an RTM_DELNEIGH request. Fails with ENOENT if not found. Set NTF_PROXY for proxy entries. */
 export function deleteNeighbour(neighbour: Pick<Neighbour, "link" | "address" | "flags">): NetlinkRequest {
   return neighbourRequest("RTM_DELNEIGH", RTM_DELNEIGH, 0, neighbour);
 }
 
-/**
- * Decodes RTM_NEWNEIGH or RTM_DELNEIGH for IPv4 and IPv6. Returns undefined for other messages, such as FDB entries.
- */
+/** Decodes an IP RTM_NEWNEIGH or RTM_DELNEIGH. Returns undefined for FDB entries and other messages. */
 export function decodeNeighbour(message: NetlinkMessage): Neighbour | undefined {
   if (message.type !== RTM_NEWNEIGH && message.type !== RTM_DELNEIGH) return undefined;
   const header = ndmsg.read(message.payload);
@@ -113,12 +108,12 @@ export function decodeNeighbour(message: NetlinkMessage): Neighbour | undefined 
   });
 }
 
-/** Selects the neighbours that {@link listNeighbours} returns. An absent member matches everything. */
+/** Filter for {@link listNeighbours}. Omitted fields match anything. */
 export interface NeighbourFilter {
   readonly family?: Family | undefined;
-  /** Index of the link. */
+  /** Interface index. */
   readonly link?: number | undefined;
-  /** When true, selects the proxy entries. The kernel never lists them together with the other entries. */
+  /** Lists proxy entries instead of regular ones. The kernel never returns both in one dump. */
   readonly proxy?: boolean | undefined;
 }
 
@@ -136,7 +131,7 @@ function neighbourDump({ family, link, proxy }: NeighbourFilter): NetlinkRequest
   };
 }
 
-/** Returns the neighbours in the socket's namespace. Throws KernelError. */
+/** Returns the neighbor entries in the socket's namespace. Throws KernelError. */
 export function listNeighbours(socket: NetlinkSocket, filter: NeighbourFilter = {}): Neighbour[] {
   const { link, ...unfiltered } = filter;
   return dumpFiltered(socket, {

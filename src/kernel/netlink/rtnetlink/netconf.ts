@@ -3,9 +3,9 @@ import type { NetlinkMessage } from "../message.ts";
 import { i32, padding, struct, u8 } from "../wire.ts";
 import { RTM_NEWNETCONF } from "./protocol.ts";
 
-/** struct netconfmsg of include/uapi/linux/netconf.h, padded to the start of the attributes. */
+/** struct netconfmsg from include/uapi/linux/netconf.h, padded for attribute alignment. */
 const netconfmsg = struct({ family: u8, pad: padding(3) });
-/** NETCONFA_* of the same file. */
+/** NETCONFA_* from include/uapi/linux/netconf.h. */
 const netconf = attributes({
   link: attribute(1, i32),
   forwarding: attribute(2, i32),
@@ -13,8 +13,8 @@ const netconf = attributes({
 });
 
 /**
- * Whether a message of the groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF says that somebody turned forwarding
- * off, on the host or on a link. The message about a new link has all of the link's settings, and does not count.
+ * Whether an RTNLGRP_IPV4_NETCONF or RTNLGRP_IPV6_NETCONF message reports that forwarding was disabled,
+ * globally or on a link. Ignores the full settings message that is sent for each new link.
  */
 export function turnsForwardingOff({ type, payload }: NetlinkMessage): boolean {
   if (type !== RTM_NEWNETCONF) return false;

@@ -1,6 +1,6 @@
 import { type Family, familyOf, type IpAddress } from "../../../core/index.ts";
 
-/** Message types of include/uapi/linux/rtnetlink.h. */
+/** Message types from include/uapi/linux/rtnetlink.h. */
 export const RTM_NEWLINK = 16;
 export const RTM_DELLINK = 17;
 export const RTM_GETLINK = 18;
@@ -21,7 +21,7 @@ export const RTM_NEWNETCONF = 80;
 export const RTM_NEWNSID = 88;
 export const RTM_GETNSID = 90;
 
-/** Multicast groups, enum rtnetlink_groups of include/uapi/linux/rtnetlink.h. */
+/** Multicast groups (enum rtnetlink_groups in include/uapi/linux/rtnetlink.h). */
 export const RTNLGRP_LINK = 1;
 export const RTNLGRP_NEIGH = 3;
 export const RTNLGRP_IPV4_IFADDR = 5;
@@ -33,7 +33,7 @@ export const RTNLGRP_IPV6_RULE = 19;
 export const RTNLGRP_IPV4_NETCONF = 24;
 export const RTNLGRP_IPV6_NETCONF = 25;
 
-/** Address families in the headers of rtnetlink messages, include/linux/socket.h. */
+/** Address families used in rtnetlink headers, from include/linux/socket.h. */
 export const AF_UNSPEC = 0;
 export const AF_INET = 2;
 export const AF_BRIDGE = 7;
@@ -44,13 +44,13 @@ export function addressFamily(text: string): number {
   return familyOf(text) === 4 ? AF_INET : AF_INET6;
 }
 
-/** Returns AF_INET or AF_INET6. Without a family it returns AF_UNSPEC, which dumps both. */
+/** Returns AF_INET or AF_INET6, or AF_UNSPEC (dump both) if no family is given. */
 export function familyNumber(family: Family | undefined): number {
   if (family === undefined) return AF_UNSPEC;
   return family === 4 ? AF_INET : AF_INET6;
 }
 
-/** Returns 4 or 6; undefined for other families, such as MPLS or multicast routing. */
+/** Converts AF_* to 4 or 6. Returns undefined for other families, such as MPLS or multicast routing. */
 export function familyFromNumber(number: number): Family | undefined {
   if (number === AF_INET) return 4;
   return number === AF_INET6 ? 6 : undefined;

@@ -5,25 +5,25 @@ import { i32, padding, struct, text, u32 } from "../wire.ts";
 const RTM_GETQDISC = 38;
 const TC_H_INGRESS = 0xfffffff1;
 
-/** struct tcmsg of include/uapi/linux/rtnetlink.h. */
+/** struct tcmsg from include/uapi/linux/rtnetlink.h. */
 const tcmsg = struct({ family: padding(4), link: i32, handle: u32, parent: u32, info: padding(4) });
 
-/** TCA_KIND, and TCA_STATS2 with the struct gnet_stats_queue of include/uapi/linux/gen_stats.h. */
+/** TCA_KIND and TCA_STATS2, which holds struct gnet_stats_queue (include/uapi/linux/gen_stats.h). */
 const qdiscAttributes = attributes({
   kind: attribute(1, text),
   statistics: nested(7, attributes({ queue: attribute(3, struct({ length: u32, bytes: u32, drops: u32 })) })),
 });
 
-/** A queueing discipline of a link: see tc(8). */
+/** A queueing discipline on a link; see tc(8). */
 export interface Qdisc {
-  /** Index of the link. */
+  /** Interface index. */
   readonly link: number;
   readonly kind: string;
-  /** 0 for the qdiscs that the kernel gives each link by itself. */
+  /** 0 for the default qdiscs that the kernel attaches automatically. */
   readonly handle: number;
-  /** Whether it has the filters for arriving packets. The kind `clsact` has those for leaving packets too. */
+  /** Whether the qdisc holds ingress filters. A `clsact` qdisc holds egress filters as well. */
   readonly isIngress: boolean;
-  /** The numbers of packets that it or its filters have dropped, and that wait in it. */
+  /** Packets dropped by the qdisc or its filters. */
   readonly drops: number;
   readonly waiting: number;
 }

@@ -43,7 +43,7 @@ import {
   unspecifiedAddress,
 } from "./protocol.ts";
 
-/** Type of a route (rtm_type), RTN_* of include/uapi/linux/rtnetlink.h. */
+/** rtm_type values (RTN_* in include/uapi/linux/rtnetlink.h). */
 const routeType = enumerated(u8, {
   unspecified: 0,
   unicast: 1,
@@ -61,7 +61,7 @@ const routeType = enumerated(u8, {
 /** What a route does with a packet. */
 export type RouteType = Value<typeof routeType>;
 
-/** struct rtmsg of include/uapi/linux/rtnetlink.h. */
+/** struct rtmsg from include/uapi/linux/rtnetlink.h. */
 const rtmsg = struct({
   family: u8,
   destinationLength: u8,
@@ -74,10 +74,10 @@ const rtmsg = struct({
   flags: u32,
 });
 
-/** RTAX_* of include/uapi/linux/rtnetlink.h, inside RTA_METRICS. */
+/** RTAX_* from include/uapi/linux/rtnetlink.h, nested in RTA_METRICS. */
 const routeMetrics = attributes({ mtu: attribute(2, u32), advmss: attribute(8, u32) });
 
-/** struct rtvia: a gateway of the other address family, such as an IPv6 gateway of an IPv4 route. */
+/** struct rtvia: a cross-family gateway, such as an IPv6 next hop for an IPv4 route. */
 const via: Codec<IpAddress> = {
   write(writer, value) {
     writer.u16(addressFamily(value));
@@ -90,10 +90,10 @@ const via: Codec<IpAddress> = {
 const rtnexthop = struct({ length: u16, flags: u8, hops: u8, index: i32 });
 const nextHopAttributes = attributes({ gateway: attribute(5, ipAddress), via: attribute(18, via) });
 
-/** One of several next hops of a route. */
+/** One next hop of a multipath route. */
 export interface NextHop {
   readonly gateway?: IpAddress | undefined;
-  /** A gateway of the other address family. */
+  /** A gateway in a different address family from the route. */
   readonly via?: IpAddress | undefined;
   /** Index of the outgoing link. */
   readonly link?: number | undefined;
@@ -136,7 +136,7 @@ function readNextHop(bytes: Buffer): NextHop {
   };
 }
 
-/** RTA_* of include/uapi/linux/rtnetlink.h. */
+/** RTA_* from include/uapi/linux/rtnetlink.h. */
 const routeAttributes = attributes({
   destination: attribute(1, ipAddress),
   source: attribute(2, ipAddress),
@@ -151,52 +151,47 @@ const routeAttributes = attributes({
   preference: attribute(20, u8),
 });
 
-/** Routing tables, enum rt_class_t of include/uapi/linux/rtnetlink.h. */
+/** Routing table ID (enum rt_class_t in include/uapi/linux/rtnetlink.h). */
 export const RT_TABLE_MAIN = 254;
-/** Origin of a route. The kernel does not interpret values from RTPROT_STATIC up. */
+/** Route origins. The kernel doesn't interpret RTPROT_STATIC or higher values. */
 export const RTPROT_KERNEL = 2;
 const RTPROT_STATIC = 4;
 export const RTPROT_RA = 9;
 export const RTPROT_DHCP = 16;
-/** Distance to the destination of a route. */
+/** Route scopes, which indicate the distance to the destination. */
 const RT_SCOPE_UNIVERSE = 0;
 export const RT_SCOPE_LINK = 253;
 const RT_SCOPE_HOST = 254;
 const RT_SCOPE_NOWHERE = 255;
-/** Route flag, only in answers: the route is a cached copy and not an entry of a table. */
+/** Set in replies for cached routes, as opposed to routing table entries. */
 export const RTM_F_CLONED = 0x200;
 
 /** An IPv4 or IPv6 route. */
 export interface Route {
   readonly destination: Prefix;
-  /** RTA_GATEWAY: a gateway of the destination's address family. */
+  /** RTA_GATEWAY: a gateway in the same address family as the destination. */
   readonly gateway?: IpAddress | undefined;
-  /** RTA_VIA: a gateway of the other address family. */
+  /** RTA_VIA: a gateway in a different address family from the destination. */
   readonly via?: IpAddress | undefined;
   /** Index of the outgoing link. */
   readonly link?: number | undefined;
-  /**
-   * RTA_PRIORITY, the metric: the route with the lowest value wins. 0 when absent; the kernel changes 0 to 1024 for
-   * IPv6.
-   */
+  /** Route metric (RTA_PRIORITY); lowest wins. Defaults to 0, which the kernel changes to 1024 for IPv6. */
   readonly priority?: number | undefined;
-  /** RT_TABLE_MAIN when absent. */
+  /** Defaults to RT_TABLE_MAIN. */
   readonly table?: number | undefined;
-  /**
-   * RTPROT_*. When absent: RTPROT_STATIC in a request that creates a route, any value in a request that deletes one.
-   */
+  /** RTPROT_*. Defaults to RTPROT_STATIC when adding a route, and to a wildcard when deleting one. */
   readonly protocol?: number | undefined;
-  /** RT_SCOPE_*. When absent, the scope follows from `type` and the gateway. */
+  /** RT_SCOPE_*. By default, inferred from `type` and the gateway. */
   readonly scope?: number | undefined;
-  /** `unicast` when absent. */
+  /** Defaults to `unicast`. */
   readonly type?: RouteType | undefined;
-  /** RTA_PREFSRC: source address of the packets that the host itself sends on this route. */
+  /** RTA_PREFSRC: the preferred source address for locally generated packets. */
   readonly preferredSource?: IpAddress | undefined;
-  /** RTAX_MTU, bytes. */
+  /** RTAX_MTU, in bytes. */
   readonly mtu?: number | undefined;
-  /** RTAX_ADVMSS, bytes. */
+  /** RTAX_ADVMSS, in bytes. */
   readonly advmss?: number | undefined;
-  /** RTA_MULTIPATH: several next hops, which replace `gateway` and `link`. */
+  /** RTA_MULTIPATH: multiple next hops, used instead of `gateway` and `link`. */
   readonly nextHops?: readonly NextHop[] | undefined;
   /** IPv6 only: the route applies only to packets from this prefix. */
   readonly source?: Prefix | undefined;
@@ -242,15 +237,12 @@ function attributesOf(route: Route, table: number): Attributes<typeof routeAttri
     preferredSource: route.preferredSource,
     metrics: mtu === undefined && advmss === undefined ? undefined : { mtu, advmss },
     nextHops: route.nextHops,
-    // The table's field in the header is one byte. Larger numbers require the attribute.
+    // The header's table field is only one byte, so larger IDs need the attribute.
     table: table < 256 ? undefined : table,
   };
 }
 
-/**
- * Returns the scope that the kernel expects for the route. In a delete request it matches any scope. IPv6 has no
- * scopes.
- */
+/** Infers the scope that the kernel expects, or a wildcard for deletions. IPv6 routes have no scope. */
 function impliedScope(route: Route, deletes: boolean): number {
   const { destination, type = "unicast", gateway, via, nextHops } = route;
   if (familyOf(destination) === 6) return RT_SCOPE_UNIVERSE;
@@ -261,30 +253,24 @@ function impliedScope(route: Route, deletes: boolean): number {
   return direct ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
 }
 
-/**
- * Builds the RTM_NEWROUTE request that creates a route. Fails with EEXIST when the table has a route with this
- * destination and metric.
- */
+/** Builds an RTM_NEWROUTE request. Fails with EEXIST on a duplicate table, destination and metric. */
 export function addRoute(route: Route): NetlinkRequest {
   return routeRequest("RTM_NEWROUTE", RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL, route);
 }
 
-/** Builds the RTM_NEWROUTE request that creates a route or replaces the one with the same destination and metric. */
+/** Builds an RTM_NEWROUTE request that replaces any route with the same destination and metric. */
 export function replaceRoute(route: Route): NetlinkRequest {
   return routeRequest("RTM_NEWROUTE", RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, route);
 }
 
-/**
- * Builds the RTM_DELROUTE request for the first route that matches all given members. Fails with ESRCH when none
- * matches.
- */
+/** Builds an RTM_DELROUTE request for the first route matching all given fields (ESRCH if none does). */
 export function deleteRoute(route: Route): NetlinkRequest {
   return routeRequest("RTM_DELROUTE", RTM_DELROUTE, 0, route);
 }
 
 /**
- * Decodes RTM_NEWROUTE or RTM_DELROUTE for IPv4 and IPv6; returns undefined for other messages. The table, protocol,
- * scope, type, flags and priority are always present.
+ * Decodes RTM_NEWROUTE or RTM_DELROUTE for IPv4 and IPv6; returns undefined for other messages. The table,
+ * protocol, scope, type, flags and priority are always present.
  */
 export function decodeRoute(message: NetlinkMessage): Route | undefined {
   if (message.type !== RTM_NEWROUTE && message.type !== RTM_DELROUTE) return undefined;
@@ -315,7 +301,7 @@ function routeFrom(
   });
 }
 
-/** Selects the routes that {@link listRoutes} returns. An absent member matches everything. */
+/** Filter for {@link listRoutes}. Omitted fields match anything. */
 export interface RouteFilter {
   readonly family?: Family | undefined;
   readonly table?: number | undefined;
@@ -325,7 +311,7 @@ export interface RouteFilter {
   readonly type?: RouteType | undefined;
 }
 
-/** Asks for the routes that match `filter`, or for the one by which packets to the address `to` leave. */
+/** Builds a query for the routes that match `filter`, or a route lookup for the address `to`. */
 export function routeQuery(filter: RouteFilter, to?: IpAddress): NetlinkRequest {
   const { table = 0 } = filter;
   return {
@@ -354,10 +340,10 @@ export function routeQuery(filter: RouteFilter, to?: IpAddress): NetlinkRequest 
   };
 }
 
-/** Returns the routes in the socket's namespace, without cached copies. Throws KernelError. */
+/** Returns the routes in the socket's namespace, excluding cached routes. Throws KernelError. */
 export function listRoutes(socket: NetlinkSocket, filter: RouteFilter = {}): Route[] {
   const { family, table, protocol, link, type } = filter;
-  // Dump each family separately. In a dump of all families, the first family without the table would end the dump.
+  // Dump each family separately, since a combined dump stops at the first family missing the table.
   const families: readonly Family[] = family === undefined ? [4, 6] : [family];
   return families.flatMap((one) =>
     dumpFiltered(socket, {
@@ -378,13 +364,10 @@ function hasHop({ nextHops = [] }: Route, link: number): boolean {
   return nextHops.some((hop) => hop.link === link);
 }
 
-/** The kernel's answers when no route leads to an address, or one that rejects packets. */
+/** Errors that a lookup returns if there is no route or the route rejects traffic. */
 const noRoute = ["ENETUNREACH", "EHOSTUNREACH", "EACCES", "EINVAL", "EOPNOTSUPP", "EAFNOSUPPORT"];
 
-/**
- * Asks the kernel by which route it would send a packet to `address`, by all its tables and rules. Returns undefined if
- * it cannot send one. Throws KernelError.
- */
+/** Looks up the route to `address`, like `ip route get`. Undefined if unroutable. Throws KernelError. */
 export function routeTo(socket: NetlinkSocket, address: IpAddress): Route | undefined {
   return socket.get(routeQuery({ family: familyOf(address) }, address), decodeRoute, noRoute);
 }

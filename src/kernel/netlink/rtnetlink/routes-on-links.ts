@@ -3,22 +3,22 @@ import { headerSize } from "../message.ts";
 import { RTM_DELROUTE, RTM_NEWNEIGH, RTM_NEWNETCONF, RTM_NEWROUTE } from "./protocol.ts";
 import { RT_SCOPE_LINK } from "./route.ts";
 
-/** Offsets in a message, bytes: the low bytes of nlmsg_len and nlmsg_type, rtm_dst_len, rtm_protocol and rtm_scope. */
+/** Message offsets of nlmsg_len and nlmsg_type (low bytes), rtm_dst_len, rtm_protocol and rtm_scope. */
 const lengthAt = 0;
 const typeAt = 4;
 const prefixLengthAt = headerSize + 1;
 const protocolAt = headerSize + 5;
 const scopeAt = headerSize + 6;
-/** Length of a netconf message about one setting: struct netconfmsg, and two attributes of 8 bytes. */
+/** Length of a single-setting netconf message: struct netconfmsg plus two 8-byte attributes. */
 const oneSettingBytes = headerSize + 4 + 2 * 8;
 
 /**
- * Returns a classic BPF program for a socket that listens to routes. It drops the notifications about routes by a
- * gateway, of which a router may have a million, unless the route is a default route or its protocol is one of
- * `protocols`. IPv6 routes have no scope, so only their protocol counts.
+ * Returns a classic BPF filter for a route monitoring socket. A router may have a million gateway routes, so
+ * their notifications are dropped, except for default routes and those with a protocol in `protocols`. IPv6
+ * routes have no scope, so they are all treated as gateway routes.
  *
- * It also drops two sorts of notifications that come with every new link and would only wake the thread: new neighbours,
- * and messages with all settings of a link (netconf). A message about one setting is shorter.
+ * To avoid needless wakeups, it also drops two kinds of notifications that accompany every new link: new
+ * neighbors, and full netconf messages, which are longer than single-setting updates.
  */
 export function routesOnLinks(protocols: readonly number[]): Buffer {
   const pass = [bpf.return, 0, 0, 0xffff_ffff] as const;

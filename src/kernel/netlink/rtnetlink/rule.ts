@@ -13,7 +13,7 @@ import {
   unspecifiedAddress,
 } from "./protocol.ts";
 
-/** FR_ACT_* of include/uapi/linux/fib_rules.h. */
+/** FR_ACT_* from include/uapi/linux/fib_rules.h. */
 const ruleAction = enumerated(u8, {
   unspecified: 0,
   lookup: 1,
@@ -24,7 +24,7 @@ const ruleAction = enumerated(u8, {
   prohibit: 8,
 });
 
-/** struct fib_rule_hdr of include/uapi/linux/fib_rules.h. */
+/** struct fib_rule_hdr from include/uapi/linux/fib_rules.h. */
 export const fibRuleHeader = struct({
   family: u8,
   destinationLength: u8,
@@ -38,7 +38,7 @@ export const fibRuleHeader = struct({
 
 const portRange = struct({ first: u16, last: u16 });
 
-/** FRA_* of include/uapi/linux/fib_rules.h. */
+/** FRA_* from include/uapi/linux/fib_rules.h. */
 export const ruleAttributes = attributes({
   to: attribute(1, ipAddress),
   from: attribute(2, ipAddress),
@@ -57,29 +57,26 @@ export const ruleAttributes = attributes({
   destinationPorts: attribute(24, portRange),
 });
 
-/**
- * The value of FRA_SUPPRESS_PREFIXLEN that suppresses nothing. The kernel reports it for every rule without this
- * option.
- */
+/** The FRA_SUPPRESS_PREFIXLEN value that the kernel reports when the option is unset. */
 const suppressNothing = 0xffffffff;
 
-/** A rule of policy routing: it selects packets and the routing table for them. */
+/** A policy routing rule, which selects a routing table for matching packets. */
 export interface Rule {
   readonly family: Family;
   /** The kernel evaluates rules in ascending order of priority. */
   readonly priority?: number | undefined;
   readonly action?: Value<typeof ruleAction> | undefined;
   readonly table?: number | undefined;
-  /** Prefix of the packet's source address. */
+  /** Source prefix to match. */
   readonly from?: Prefix | undefined;
-  /** Prefix of the packet's destination address. */
+  /** Destination prefix to match. */
   readonly to?: Prefix | undefined;
   /** Name of the incoming link. */
   readonly iif?: string | undefined;
   /** Name of the outgoing link. */
   readonly oif?: string | undefined;
   readonly tos?: number | undefined;
-  /** Firewall mark, compared under `mask`. All bits are compared when `mask` is absent. */
+  /** Firewall mark to match, after applying `mask` (default: all bits). */
   readonly mark?: number | undefined;
   readonly mask?: number | undefined;
   /** IPPROTO_*. */
@@ -88,9 +85,9 @@ export interface Rule {
   readonly destinationPorts?: Value<typeof portRange> | undefined;
   /** Ignore routes whose prefix length is at most this value. */
   readonly suppressPrefixLength?: number | undefined;
-  /** For the action `goto`: priority of the rule with which the kernel continues. */
+  /** Priority of the rule to jump to, for the `goto` action. */
   readonly goto?: number | undefined;
-  /** 1: use the table of the VRF to which the packet belongs. */
+  /** If 1, uses the routing table of the packet's VRF. */
   readonly l3mdev?: number | undefined;
   /** RTPROT_*: the origin of the rule. */
   readonly protocol?: number | undefined;
@@ -120,7 +117,7 @@ function ruleFrom(
   return compact({
     ...rest,
     family,
-    priority: found.priority ?? 0, // the kernel omits priority 0, which the rule for the local table has
+    priority: found.priority ?? 0, // the kernel omits priority 0, used by the local table rule
     action: header.action,
     table: table ?? header.table,
     flags: header.flags,
@@ -150,10 +147,7 @@ function ruleDump(family: Family | undefined): NetlinkRequest {
   };
 }
 
-/**
- * Selects the rules that {@link listRules} returns. An absent member matches everything. The kernel itself filters only
- * by family.
- */
+/** Filter for {@link listRules}. Omitted fields match anything. Only `family` is applied in the kernel. */
 export interface RuleFilter {
   readonly family?: Family | undefined;
   readonly table?: number | undefined;

@@ -1,3 +1,3 @@
-/** IPsec by XFRM netlink, include/uapi/linux/xfrm.h: states (security associations) and policies. */
+/** Manages IPsec states (SAs) and policies over XFRM netlink; see include/uapi/linux/xfrm.h. */
 export * from "./policy.ts";
 export * from "./state.ts";

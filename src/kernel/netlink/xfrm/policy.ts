@@ -14,14 +14,14 @@ import {
   xfrmAddress,
 } from "./protocol.ts";
 
-/** Constants of include/uapi/linux/xfrm.h and in.h. */
+/** Constants from include/uapi/linux/xfrm.h and in.h. */
 const XFRM_MSG_NEWPOLICY = 0x13;
 const XFRM_MSG_DELPOLICY = 0x14;
 const XFRM_MSG_GETPOLICY = 0x15;
 const XFRM_MSG_UPDPOLICY = 0x19;
 const XFRM_MSG_FLUSHPOLICY = 0x1d;
 const XFRM_POLICY_OUT = 1;
-/** Multicast group for changes of policies. */
+/** Multicast group for policy change notifications. */
 export const XFRMNLGRP_POLICY = 4;
 
 /** struct xfrm_selector. */
@@ -38,7 +38,7 @@ const selector = struct({
   rest: padding(11),
 });
 
-/** struct xfrm_userpolicy_info. The highest priority is 0. */
+/** struct xfrm_userpolicy_info. The priority is left at 0, which is the highest. */
 const policyHeader = struct({
   selector,
   limits: lifetime,
@@ -70,24 +70,24 @@ const template = struct({
 });
 const anyAlgorithm = 0xffff_ffff;
 
-/** XFRMA_* of include/uapi/linux/xfrm.h. `policy` is only in notifications of deleted policies. */
+/** XFRMA_* from include/uapi/linux/xfrm.h. `policy` only appears in deletion notifications. */
 const policyAttributes = attributes({
   template: attribute(5, template),
   policy: attribute(7, bytes),
   mark: attribute(21, struct({ value: u32, mask: u32 })),
 });
 
-/** Selects the outgoing UDP packets that an {@link EspPolicy} is for. */
+/** Selects the outgoing UDP packets that an {@link EspPolicy} applies to. */
 export interface PolicySelector {
   readonly source: IpAddress;
   readonly destination: IpAddress;
   /** Destination port. */
   readonly port: number;
-  /** Bits of the packet mark. A packet must have all of them. */
+  /** Packet mark bits, all of which must be set. */
   readonly mark: number;
 }
 
-/** Makes the kernel send packets only by one ESP state in transport mode. Without the state, they are dropped. */
+/** Forces matching packets through one transport-mode ESP state, dropping them if it is missing. */
 export interface EspPolicy extends PolicySelector {
   readonly spi: number;
   readonly reqid: number;
@@ -111,15 +111,12 @@ function policyName({ source, destination, port }: PolicySelector): string {
   return `policy ${source} to ${destination} port ${port}`;
 }
 
-/**
- * Builds the XFRM_MSG_NEWPOLICY request. Fails with EEXIST when there is a policy for the same packets, whoever created
- * it.
- */
+/** Builds an XFRM_MSG_NEWPOLICY request. Fails with EEXIST if any policy has the same selector. */
 export function addPolicy(policy: EspPolicy): NetlinkRequest {
   return policyRequest("XFRM_MSG_NEWPOLICY", XFRM_MSG_NEWPOLICY, policy);
 }
 
-/** Builds the XFRM_MSG_UPDPOLICY request, which replaces the policy for the same packets, or creates it. */
+/** Builds an XFRM_MSG_UPDPOLICY request, which creates or replaces the policy for a selector. */
 export function replacePolicy(policy: EspPolicy): NetlinkRequest {
   return policyRequest("XFRM_MSG_UPDPOLICY", XFRM_MSG_UPDPOLICY, policy);
 }
@@ -154,7 +151,7 @@ function policyRequest(call: string, type: number, policy: EspPolicy): NetlinkRe
   };
 }
 
-/** Builds the XFRM_MSG_DELPOLICY request. Fails with ENOENT when the policy does not exist. */
+/** Builds an XFRM_MSG_DELPOLICY request. Fails with ENOENT if the policy doesn't exist. */
 export function deletePolicy(policy: PolicySelector): NetlinkRequest {
   const { mark } = policy;
   return {
@@ -176,7 +173,7 @@ export function listPolicies(socket: NetlinkSocket, reqid: number): readonly Esp
   );
 }
 
-/** Returns the policy with this reqid whose deletion the message reports. Returns undefined for other messages. */
+/** Decodes a policy deletion notification for the given reqid. Returns undefined for other messages. */
 export function deletedPolicy({ type, payload }: NetlinkMessage, reqid: number): EspPolicy | undefined {
   if (type !== XFRM_MSG_DELPOLICY) return undefined;
   const found = policyAttributes.read(payload.subarray(policyId.size));
@@ -200,7 +197,7 @@ function policyOf(
   };
 }
 
-/** Whether the message reports that a program deleted all policies at once. */
+/** Whether the message reports a flush of all IPsec policies. */
 export function isPolicyFlush({ type }: NetlinkMessage): boolean {
   return type === XFRM_MSG_FLUSHPOLICY;
 }

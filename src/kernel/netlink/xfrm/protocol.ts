@@ -3,12 +3,12 @@ import type { NetlinkRequest } from "../message.ts";
 import { AF_INET, AF_INET6 } from "../rtnetlink/protocol.ts";
 import { type FixedCodec, padding, struct, u64 } from "../wire.ts";
 
-/** IPPROTO_* of include/uapi/linux/in.h. */
+/** IPPROTO_* from include/uapi/linux/in.h. */
 export const IPPROTO_ESP = 50;
-/** XFRM_MODE_* of include/uapi/linux/xfrm.h. */
+/** XFRM_MODE_* from include/uapi/linux/xfrm.h. */
 export const XFRM_MODE_TRANSPORT = 0;
 
-/** xfrm_address_t: 16 bytes. An IPv4 address takes the first four. */
+/** xfrm_address_t: 16 bytes, of which IPv4 uses the first four. */
 export const xfrmAddress: FixedCodec<Uint8Array> = {
   size: 16,
   write(writer, value) {
@@ -18,7 +18,7 @@ export const xfrmAddress: FixedCodec<Uint8Array> = {
   read: (value) => Buffer.from(value),
 };
 
-/** Reads an address of the family AF_INET or AF_INET6. */
+/** Decodes an AF_INET or AF_INET6 address. */
 export function addressOf(value: Uint8Array, family: number): IpAddress {
   return addressFromBytes(value.subarray(0, family === AF_INET ? 4 : 16));
 }
@@ -38,7 +38,7 @@ export const lifetime = struct({
 });
 /** XFRM_INF. */
 const infinite = 0xffff_ffff_ffff_ffffn;
-/** No limits. */
+/** A lifetime config that never expires. */
 export const unlimited = {
   softBytes: infinite,
   hardBytes: infinite,
@@ -46,7 +46,7 @@ export const unlimited = {
   hardPackets: infinite,
 };
 
-/** Builds a request for all states or policies. */
+/** Builds a dump request for all states or policies. */
 export function dumpOf(call: string, type: number, object: string): NetlinkRequest {
   return { type, flags: 0, call, object, body: () => {} };
 }

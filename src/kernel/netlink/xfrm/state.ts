@@ -14,16 +14,18 @@ import {
   xfrmAddress,
 } from "./protocol.ts";
 
-/** Constants of include/uapi/linux/xfrm.h. */
+/** Constants from include/uapi/linux/xfrm.h. */
 const XFRM_MSG_NEWSA = 0x10;
 const XFRM_MSG_DELSA = 0x11;
 const XFRM_MSG_GETSA = 0x12;
 const XFRM_MSG_FLUSHSA = 0x1c;
 const XFRM_STATE_ESN = 128;
-/** Multicast group for changes of states. Its messages contain keys. */
+/** Multicast group for SA change notifications. Its messages contain key material. */
 export const XFRMNLGRP_SA = 3;
 
-/** struct xfrm_usersa_info. The selector is empty, because the policies decide which traffic uses the state. */
+/**
+ * struct xfrm_usersa_info. The selector is empty, because the policies decide which traffic uses the state.
+ */
 const stateHeader = struct({
   selector: padding(56),
   destination: xfrmAddress,
@@ -46,11 +48,11 @@ const stateHeader = struct({
 /** struct xfrm_usersa_id. */
 const stateId = struct({ destination: xfrmAddress, spi: u32be, family: u16, protocol: u8, pad: padding(1) });
 
-/** AES-GCM (RFC 4106) by the kernel's name, with the longest check value, bits. */
+/** The kernel's name for AES-GCM (RFC 4106), used with the full-length ICV. */
 const algorithm = "rfc4106(gcm(aes))";
 const checkBits = 128;
 
-/** struct xfrm_algo_aead: the algorithm's name in 64 bytes, the lengths of the key and of the check value, the key. */
+/** struct xfrm_algo_aead: a 64-byte algorithm name, the key and ICV lengths in bits, and the key. */
 const aesGcmKey: Codec<Uint8Array> = {
   write(writer, key) {
     writer.bytes(Buffer.from(algorithm));
@@ -63,15 +65,15 @@ const aesGcmKey: Codec<Uint8Array> = {
 };
 
 /**
- * Number of packets by which a packet may be late, the most that the kernel allows (XFRMA_REPLAY_ESN_MAX). Several
- * cores send the packets of one state, and at 10 Gbit/s a core that is 1 ms late is 900 packets behind.
+ * Anti-replay window in packets, set to the kernel maximum (XFRMA_REPLAY_ESN_MAX). Multiple cores send on the
+ * same SA, and at 10 Gbit/s a 1 ms delay on one core reorders its traffic by 900 packets.
  */
 const replayWindow = 4096;
 
-/** struct xfrm_replay_state_esn without its bitmap, whose length is in units of 32 bits. */
+/** struct xfrm_replay_state_esn without the trailing bitmap. `bitmapLength` is in 32-bit words. */
 const extendedSequence = struct({ bitmapLength: u32, numbers: padding(16), window: u32 });
 
-/** XFRMA_* of include/uapi/linux/xfrm.h. `state` is only in notifications of deleted states. */
+/** XFRMA_* from include/uapi/linux/xfrm.h. `state` only appears in deletion notifications. */
 const stateAttributes = attributes({
   state: attribute(6, bytes),
   key: attribute(18, aesGcmKey),
@@ -79,17 +81,18 @@ const stateAttributes = attributes({
 });
 
 /**
- * An ESP security association (RFC 4303), which the kernel calls a state. It protects one direction between two hosts, in
- * transport mode, with AES-GCM and extended sequence numbers. Both hosts need it.
+ * An ESP security association (RFC 4303), which the kernel calls a state. It protects one direction of
+ * traffic between two hosts, using transport mode, AES-GCM and extended sequence numbers. It must be
+ * installed on both hosts.
  */
 export interface EspState {
   readonly source: IpAddress;
   readonly destination: IpAddress;
-  /** Security parameters index. It distinguishes the states of one destination. Numbers below 256 are reserved. */
+  /** Security Parameters Index, unique per destination. Values below 256 are reserved. */
   readonly spi: number;
   /** Links the state to the policies with the same reqid. */
   readonly reqid: number;
-  /** A key of AES, followed by 4 bytes of salt (RFC 4106 §8.1). */
+  /** The AES key followed by a 4-byte salt (RFC 4106 §8.1). */
   readonly key: Uint8Array;
 }
 
@@ -98,8 +101,8 @@ function nameOf({ destination, spi }: Pick<EspState, "destination" | "spi">): st
 }
 
 /**
- * Builds the XFRM_MSG_NEWSA request that creates a state. Fails with EEXIST when the destination already has a state
- * with this SPI, with EPROTONOSUPPORT on a kernel without ESP, and with ENOSYS on a kernel without AES-GCM.
+ * Builds an XFRM_MSG_NEWSA request. Fails with EEXIST if the SPI is already in use for the destination,
+ * EPROTONOSUPPORT if the kernel has no ESP support, or ENOSYS if it has no AES-GCM.
  */
 export function addState(state: EspState): NetlinkRequest {
   const { source, destination, spi, reqid, key } = state;
@@ -128,7 +131,7 @@ export function addState(state: EspState): NetlinkRequest {
   };
 }
 
-/** Builds the XFRM_MSG_DELSA request. Fails with ESRCH when the state does not exist. */
+/** Builds an XFRM_MSG_DELSA request. Fails with ESRCH if the state doesn't exist. */
 export function deleteState(state: Pick<EspState, "destination" | "spi">): NetlinkRequest {
   const { destination, spi } = state;
   return {
@@ -153,14 +156,14 @@ export function listStates(socket: NetlinkSocket, reqid: number): readonly EspSt
   );
 }
 
-/** Returns the state with this reqid whose deletion the message reports. Returns undefined for other messages. */
+/** Decodes a state deletion notification for the given reqid. Returns undefined for other messages. */
 export function deletedState({ type, payload }: NetlinkMessage, reqid: number): EspState | undefined {
   if (type !== XFRM_MSG_DELSA) return undefined;
   const found = stateAttributes.read(payload.subarray(stateId.size));
   return found.state && stateOf(Buffer.from(found.state), found, reqid);
 }
 
-/** A state without a key only reserves its SPI: the kernel has asked a key daemon for the rest. */
+/** Skips keyless states, which are placeholders that reserve an SPI while waiting for an IKE daemon. */
 function stateOf(
   header: Buffer,
   { key }: { readonly key?: Uint8Array | undefined },
@@ -171,7 +174,7 @@ function stateOf(
   return { source: addressOf(source, family), destination: addressOf(destination, family), spi, reqid, key };
 }
 
-/** Whether the message reports that a program deleted all states at once. */
+/** Whether the message reports a flush of all IPsec states. */
 export function isStateFlush({ type }: NetlinkMessage): boolean {
   return type === XFRM_MSG_FLUSHSA;
 }

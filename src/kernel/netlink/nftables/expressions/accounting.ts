@@ -3,14 +3,14 @@ import { attribute } from "../../attributes.ts";
 import { text, u16be, u32be, u64be } from "../../wire.ts";
 import { exactly, expressionCodec, flagBits, required, symbol, unless } from "../codecs.ts";
 
-/** Counts packets and bytes. The kernel reports the values; a definition has none. */
+/** Counts packets and bytes. The values are only present in rules read from the kernel. */
 export interface Counter {
   readonly kind: "counter";
   readonly packets?: bigint;
   readonly bytes?: bigint;
 }
 
-/** Continues with the rule while the rate is not exceeded. With `over`, continues only when it is exceeded. */
+/** Matches while traffic is within the rate limit or, with `over`, only when it exceeds the limit. */
 export interface Limit {
   readonly kind: "limit";
   readonly of: "packets" | "bytes";
@@ -18,7 +18,7 @@ export interface Limit {
   readonly rate: bigint;
   /** Unit of time in seconds: 1, 60, 3600, 86400 or 604800. */
   readonly perSeconds: bigint;
-  /** Packets or bytes that may exceed the rate at once. nft's default is 5 packets or 0 bytes. */
+  /** Burst allowance in packets or bytes. nft defaults to 5 packets or 0 bytes. */
   readonly burst: number;
   readonly over?: true;
 }
@@ -66,18 +66,18 @@ export const limitCodec = expressionCodec(
   }),
 );
 
-/** Writes the packet to the kernel's log or, with `group`, sends it to the user-space listener of this nflog group. */
+/** Logs the packet to the kernel log or, if `group` is set, to that nflog group's userspace listener. */
 export interface Log {
   readonly kind: "log";
   readonly prefix?: string;
-  /** LOGLEVEL_* number. 4, a warning, if absent. */
+  /** A LOGLEVEL_* value. Defaults to 4 (warning). */
   readonly level?: number;
   /** NF_LOG_* flags: the parts of the packet to log. */
   readonly flags?: number;
   readonly group?: number;
-  /** Number of the packet's bytes that the listener receives. */
+  /** Number of bytes of each packet to copy to the listener. */
   readonly snaplen?: number;
-  /** Number of packets that the kernel collects before it sends them to the listener. */
+  /** Number of packets the kernel batches before sending them to the listener. */
   readonly queueThreshold?: number;
 }
 

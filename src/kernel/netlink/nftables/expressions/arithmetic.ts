@@ -13,7 +13,7 @@ import {
 } from "../codecs.ts";
 import { dataValue } from "../data.ts";
 
-/** Computes into = (from & mask) ^ xor. `length` is the length of all values in bytes. */
+/** Computes into = (from & mask) ^ xor. `length` is the operand size in bytes. */
 export interface Mask {
   readonly kind: "mask";
   readonly from: Register;
@@ -33,7 +33,7 @@ export interface Shift {
   readonly by: Hex;
 }
 
-/** Numbers of the operations: enum nft_bitwise_ops. */
+/** Values of enum nft_bitwise_ops. */
 const bitwiseOperations = { mask: 0, left: 1, right: 2 } as const;
 
 const bitwiseAttributes = exactly({
@@ -61,7 +61,7 @@ export const bitwiseCodec = expressionCodec(
       into: required(wire.dreg, "NFTA_BITWISE_DREG"),
       length: required(wire.length, "NFTA_BITWISE_LEN"),
     };
-    const op = wire.op ?? "mask"; // kernels before 5.6 only mask and do not dump the operation
+    const op = wire.op ?? "mask"; // kernels before 5.6 only support mask and omit the op
     if (op !== "mask")
       return { kind: "shift", direction: op, ...operands, by: required(wire.data, "NFTA_BITWISE_DATA") };
     const mask = required(wire.mask, "NFTA_BITWISE_MASK");
@@ -69,7 +69,7 @@ export const bitwiseCodec = expressionCodec(
   },
 );
 
-/** Converts integers between host order and network order. Each has `size` bytes; together they have `length` bytes. */
+/** Converts `length` bytes of `size`-byte integers between host and network byte order. */
 export interface ByteOrder {
   readonly kind: "byteorder";
   readonly to: "host" | "network";
@@ -79,7 +79,7 @@ export interface ByteOrder {
   readonly size: number;
 }
 
-/** Numbers of the operations: enum nft_byteorder_ops. */
+/** Values of enum nft_byteorder_ops. */
 const byteOrders = { host: 0, network: 1 } as const;
 
 /** Codec for the NFTA_BYTEORDER_* attributes. */
@@ -103,12 +103,12 @@ export const byteOrderCodec = expressionCodec(
   }),
 );
 
-/** Generates a number from `offset` to `offset + modulus - 1` for each packet, either in sequence or at random. */
+/** Generates a sequential or random number in [`offset`, `offset + modulus`) for each packet. */
 export interface Numgen {
   readonly kind: "numgen";
   readonly mode: "inc" | "random";
   readonly modulus: number;
-  /** 0 when absent. */
+  /** Defaults to 0. */
   readonly offset?: number;
   readonly into: Register;
 }
@@ -119,13 +119,13 @@ export interface JenkinsHash {
   readonly from: Register;
   readonly length: number;
   readonly modulus: number;
-  /** If absent, the kernel chooses a random seed. 0 is a seed like any other. */
+  /** If omitted, the kernel picks a random seed. 0 is a valid seed. */
   readonly seed?: number;
   readonly offset?: number;
   readonly into: Register;
 }
 
-/** Hashes the packet's connection to a number that is the same for both directions. */
+/** Computes a flow hash that is the same in both directions. */
 export interface SymmetricHash {
   readonly kind: "symhash";
   readonly modulus: number;

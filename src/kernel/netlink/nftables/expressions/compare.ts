@@ -2,17 +2,17 @@ import { attribute, nested } from "../../attributes.ts";
 import { exactly, expressionCodec, type Hex, type Register, register, required, symbol } from "../codecs.ts";
 import { dataValue } from "../data.ts";
 
-/** Numbers of the comparisons: enum nft_cmp_ops. */
+/** Values of enum nft_cmp_ops. */
 const comparisons = { "==": 0, "!=": 1, "<": 2, "<=": 3, ">": 4, ">=": 5 } as const;
-/** Numbers of the range tests: enum nft_range_ops. */
+/** Values of enum nft_range_ops. */
 const rangeTests = { "==": 0, "!=": 1 } as const;
 
-/** Operator of a comparison. */
+/** A comparison operator. */
 export type Comparison = keyof typeof comparisons;
 
 /**
- * Continues with the rule if the comparison of the register with `value` is true. The kernel compares the
- * bytes as memcmp does, so "<" and the like need integers in network order.
+ * Matches if the comparison between the register and `value` is true. The kernel uses memcmp, so ordering
+ * operators such as "<" require integers in network byte order.
  */
 export interface Compare {
   readonly kind: "cmp";
@@ -21,10 +21,7 @@ export interface Compare {
   readonly value: Hex;
 }
 
-/**
- * Continues with the rule if the register's value lies between `low` and `high`, including both. With "!=" it
- * continues if the value lies outside.
- */
+/** Matches if the register is within [`low`, `high`], or outside that range if `op` is "!=". */
 export interface Range {
   readonly kind: "range";
   readonly from: Register;

@@ -3,7 +3,7 @@ import { attribute } from "../../attributes.ts";
 import { u8 } from "../../wire.ts";
 import { exactly, expressionCodec, type Register, register, required, symbol } from "../codecs.ts";
 
-/** Properties of a tracked connection by nft's names: enum nft_ct_keys. */
+/** Conntrack fields, keyed by nft name (enum nft_ct_keys). */
 export const ctKeys = {
   state: 0,
   direction: 1,
@@ -31,12 +31,12 @@ export const ctKeys = {
   id: 23,
 } as const;
 
-/** Name of a property of the packet's tracked connection. */
+/** A field of the packet's conntrack entry. */
 export type CtKey = keyof typeof ctKeys;
-/** Direction of the connection's first packet, or of the replies. */
+/** "original" is the direction of a connection's first packet, and "reply" is the reverse. */
 export type CtDirection = "original" | "reply";
 
-/** Loads a property of the packet's connection. Some properties, such as the addresses, exist for each direction. */
+/** Loads a field from the packet's conntrack entry. Some fields, such as addresses, are per direction. */
 export interface CtLoad {
   readonly kind: "ct";
   readonly key: CtKey;
@@ -44,7 +44,7 @@ export interface CtLoad {
   readonly direction?: CtDirection;
 }
 
-/** Sets a property of the packet's connection: its mark, zone, label or events. */
+/** Sets the mark, zone, label or event mask of the packet's conntrack entry. */
 export interface CtSet {
   readonly kind: "ct-set";
   readonly key: CtKey;

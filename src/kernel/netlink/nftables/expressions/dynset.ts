@@ -5,21 +5,21 @@ import { exactly, expressionCodec, type Register, register, required, symbol } f
 import { type Counter, counterCodec, type Limit, limitCodec } from "./accounting.ts";
 
 /**
- * Puts a register's value into a dynamic set. `update` also renews the timeout of an element that exists. The rule ends here if the
- * set is full, or if the element's limit is exceeded.
+ * Adds a register's value to a dynamic set. `update` also refreshes the timeout of an existing element. Rule
+ * evaluation stops if the set is full or the element's limit is exceeded.
  */
 export interface Dynset {
   readonly kind: "dynset";
   readonly set: string;
   readonly op: "add" | "update";
   readonly from: Register;
-  /** Each element has a copy of its own. */
+  /** A stateful expression, instantiated per element. */
   readonly inner?: Counter | Limit;
 }
 
 const named = <T>(data: Codec<T>) => attributes({ name: attribute(1, text), data: nested(2, data) });
 
-/** Codec for the expression of a set's element. Reading throws RangeError for others than a counter and a limit. */
+/** Codec for per-element expressions. Decoding anything but a counter or limit throws RangeError. */
 export const elementExpression: Codec<Counter | Limit> = {
   write(writer, data) {
     if (data.kind === "counter") named(counterCodec.codec).write(writer, { name: data.kind, data });

@@ -31,16 +31,16 @@ import { type Fib, fibCodec, type Route, routeCodec, type Xfrm, xfrmCodec } from
 import { type Lookup, lookupCodec } from "./sets.ts";
 import { type Decide, type Immediate, immediateCodec, type Reject, rejectCodec } from "./verdicts.ts";
 
-/** An expression that this library does not know, or that has unknown attributes. Its attributes are kept as bytes. */
+/** An unsupported expression, or one with unrecognized attributes, preserved as raw bytes. */
 export interface UnknownExpression {
   readonly kind: "unknown";
-  /** The kernel's name of the expression, such as `quota`. */
+  /** The kernel's name for the expression, such as `quota`. */
   readonly name: string;
   /** Value of NFTA_EXPR_DATA. Absent if the expression has no data. */
   readonly bytes?: Hex;
 }
 
-/** One step of a rule. The kernel runs the steps in order and leaves the rule at the first step that does not match. */
+/** One step in a rule. The kernel evaluates them in order and stops at the first that doesn't match. */
 export type Expression =
   | ByteOrder
   | Compare
@@ -75,7 +75,7 @@ export type Expression =
 
 type KnownKind = Exclude<Expression["kind"], "unknown">;
 
-/** Codec for each kind of expression. A codec receives only expressions of the kinds that are listed with it. */
+/** Codecs by expression kind. Each codec only receives the kinds it is registered for. */
 const codecs = {
   byteorder: byteOrderCodec,
   cmp: compareCodec,
@@ -108,18 +108,14 @@ const codecs = {
   xfrm: xfrmCodec,
 } as const satisfies Readonly<Record<KnownKind, { readonly name: string }>>;
 
-// The codec at an expression's own kind always accepts the expression. TypeScript cannot derive this from a
-// union of codecs.
+// Each codec accepts the kind it is registered for, but TypeScript can't infer that from a union.
 type AnyCodec = ExpressionCodec<Expression>;
 const byKind = codecs as unknown as Readonly<Record<KnownKind, AnyCodec>>;
 const byName = new Map<string, AnyCodec>(Object.values(byKind).map((one) => [one.name, one]));
 
 const layout = attributes({ name: attribute(1, text), data: nested(2, bytes) });
 
-/**
- * Codec for the NFTA_EXPR_* attributes. Reading the kernel's expressions never fails: an expression that
- * cannot be decoded becomes an {@link UnknownExpression}.
- */
+/** Codec for the NFTA_EXPR_* attributes. Anything undecodable becomes an {@link UnknownExpression}. */
 export const expression: Codec<Expression> = {
   write(writer, value) {
     if (value.kind === "unknown") {
@@ -157,5 +153,5 @@ function unknown(name: string, data: Uint8Array | undefined): UnknownExpression 
   return { kind: "unknown", name, bytes: Buffer.from(data).toString("hex") };
 }
 
-/** Codec for NFTA_RULE_EXPRESSIONS: the steps of a rule in their order. */
+/** Codec for NFTA_RULE_EXPRESSIONS, a rule's ordered list of expressions. */
 export const expressionList: Codec<readonly Expression[]> = attributeList(1, expression, { nested: true });

@@ -1,7 +1,7 @@
 import { attribute } from "../../attributes.ts";
 import { exactly, expressionCodec, type Register, register, required, symbol } from "../codecs.ts";
 
-/** Properties of a packet by nft's names: enum nft_meta_keys. */
+/** Packet metadata fields, keyed by nft name (enum nft_meta_keys). */
 export const metaKeys = {
   length: 0,
   protocol: 1,
@@ -40,17 +40,17 @@ export const metaKeys = {
   sdifname: 34,
 } as const;
 
-/** Name of a property that the kernel stores with the packet: `iifname`, `mark`, `l4proto`. */
+/** A packet metadata field, such as `iifname`, `mark` or `l4proto`. */
 export type MetaKey = keyof typeof metaKeys;
 
-/** Loads a property of the packet. */
+/** Loads a packet metadata field into a register. */
 export interface MetaLoad {
   readonly kind: "meta";
   readonly key: MetaKey;
   readonly into: Register;
 }
 
-/** Sets a property of the packet: its mark, priority, nftrace or packet type. */
+/** Sets a packet's mark, priority, nftrace flag or packet type. */
 export interface MetaSet {
   readonly kind: "meta-set";
   readonly key: MetaKey;

@@ -12,9 +12,9 @@ import {
   symbol,
 } from "../codecs.ts";
 
-/** Flags NF_NAT_RANGE_* that a rule may set; include/uapi/linux/netfilter/nf_nat.h. */
+/** The NF_NAT_RANGE_* flags that a rule can set (include/uapi/linux/netfilter/nf_nat.h). */
 const natFlags = { random: 4, persistent: 8, "fully-random": 16, netmap: 64 } as const;
-/** NF_NAT_RANGE_MAP_IPS and NF_NAT_RANGE_PROTO_SPECIFIED. The kernel derives them from the other attributes. */
+/** NF_NAT_RANGE_MAP_IPS and NF_NAT_RANGE_PROTO_SPECIFIED, which the kernel sets automatically. */
 const impliedFlags = 1 | 2;
 
 /** How the kernel chooses an address or port from a range. */
@@ -26,8 +26,8 @@ const flagsCodec: Codec<readonly NatFlag[]> = {
 };
 
 /**
- * Rewrites the packet's source or destination. The kernel keeps an address or port that is absent here, but
- * it may change a source port to avoid a collision.
+ * Rewrites the packet's source or destination. An omitted address or port is left unchanged, although the
+ * kernel may still remap a source port to avoid a collision.
  */
 export interface Nat {
   readonly kind: "nat";
@@ -50,7 +50,7 @@ export interface Masquerade {
   readonly flags?: readonly NatFlag[];
 }
 
-/** Returns the end of a range. Returns undefined for a single value, which the kernel dumps as start and end. */
+/** Returns the end of a range, or undefined for a single value (dumped with end equal to start). */
 function end(from: Register | undefined, to: Register | undefined): Register | undefined {
   return to === from ? undefined : to;
 }

@@ -3,13 +3,13 @@ import { attribute } from "../../attributes.ts";
 import { u8, u32be } from "../../wire.ts";
 import { exactly, expressionCodec, type Register, register, required, symbol, unless } from "../codecs.ts";
 
-/** Headers from which offsets count: enum nft_payload_bases. */
+/** Values of enum nft_payload_bases. */
 export const payloadBases = { link: 0, network: 1, transport: 2, inner: 3, tunnel: 4 } as const;
 
-/** Header from which an offset counts. */
+/** The header that a payload offset is relative to. */
 export type PayloadBase = keyof typeof payloadBases;
 
-/** Loads bytes of the packet. Offset and length are in bytes. */
+/** Loads packet data into a register. Offset and length are in bytes. */
 export interface PayloadLoad {
   readonly kind: "payload";
   readonly base: PayloadBase;
@@ -18,16 +18,16 @@ export interface PayloadLoad {
   readonly into: Register;
 }
 
-/** Overwrites bytes of the packet. Offset and length are in bytes. */
+/** Overwrites packet data from a register. Offset and length are in bytes. */
 export interface PayloadSet {
   readonly kind: "payload-set";
   readonly base: PayloadBase;
   readonly offset: number;
   readonly length: number;
   readonly from: Register;
-  /** Checksum that the kernel updates. Its offset is in bytes from `base`. */
+  /** The checksum to update, at a byte offset from `base`. */
   readonly checksum?: { readonly type: "inet" | "sctp"; readonly offset: number };
-  /** The bytes belong to the pseudo-header of the transport checksum, so the kernel updates that checksum too. */
+  /** Also updates the transport checksum. Set this for fields that are part of the pseudo-header. */
   readonly pseudoHeader?: true;
 }
 
@@ -68,7 +68,7 @@ export const payloadCodec = expressionCodec(
     };
     if (wire.sreg === undefined)
       return { kind: "payload", ...place, into: required(wire.dreg, "NFTA_PAYLOAD_DREG") };
-    // The kernel dumps type 0 and offset 0 if the expression updates no checksum.
+    // The kernel reports type 0 and offset 0 if the expression doesn't update a checksum.
     const { checksumType: type = "none", checksumOffset: offset = 0 } = wire;
     const checksum = type === "none" ? undefined : { type, offset };
     const pseudoHeader = wire.checksumFlags === NFT_PAYLOAD_L4CSUM_PSEUDOHDR ? (true as const) : undefined;
@@ -76,29 +76,26 @@ export const payloadCodec = expressionCodec(
   },
 );
 
-/** Kinds of headers and options: enum nft_exthdr_op. */
+/** Extension header and option types (enum nft_exthdr_op). */
 const headers = { ipv6: 0, tcpopt: 1, ipv4: 2, sctp: 3, dccp: 4 } as const;
 
-/**
- * Bytes in an IPv6 extension header, in a TCP or IPv4 option, or in an SCTP chunk or DCCP option. Offset and
- * length are in bytes.
- */
+/** A byte range within an IPv6 extension header, an SCTP chunk, or a TCP, IPv4 or DCCP option. */
 interface Place {
   readonly of: keyof typeof headers;
-  /** Number of the header or option. For example, 2 is TCP's maximum segment size. */
+  /** Header or option type, such as 2 for the TCP MSS option. */
   readonly type: number;
   readonly offset: number;
   readonly length: number;
 }
 
-/** Loads the bytes. With `present`, loads whether the header or option exists. */
+/** Loads data from an extension header or option. With `present`, only tests whether it exists. */
 export interface ExtensionHeaderLoad extends Place {
   readonly kind: "exthdr";
   readonly present?: true;
   readonly into: Register;
 }
 
-/** Overwrites the bytes. */
+/** Overwrites data in an extension header or option. */
 export interface ExtensionHeaderSet extends Place {
   readonly kind: "exthdr-set";
   readonly from: Register;

@@ -12,14 +12,14 @@ import {
   unless,
 } from "../codecs.ts";
 
-/** Input of a route lookup: enum nft_fib_flags. */
+/** Route lookup inputs (enum nft_fib_flags). */
 const fibFlags = { saddr: 1, daddr: 2, mark: 4, iif: 8, oif: 16, present: 32 } as const;
-/** Result of a route lookup: enum nft_fib_result. */
+/** Route lookup results (enum nft_fib_result). */
 const fibResults = { oif: 1, oifname: 2, type: 3 } as const;
 
-/** Property of the packet that a route lookup uses. `present` asks only whether a route exists. */
+/** A packet field to use in a route lookup. `present` only tests whether a route exists. */
 export type FibSelector = keyof typeof fibFlags;
-/** Result of a route lookup: the index or name of the output interface, or the type of the address (local, unicast). */
+/** What a route lookup yields: the output interface index or name, or the address type (e.g. local). */
 export type FibResult = keyof typeof fibResults;
 
 /** Looks up a route for the packet and loads a property of the route. */
@@ -53,7 +53,7 @@ const routeKeys = { classid: 0, nexthop4: 1, nexthop6: 2, "tcp-mss": 3, ipsec: 4
 /** Properties of an IPsec state: enum nft_xfrm_keys. */
 const xfrmKeys = { daddr4: 1, daddr6: 2, saddr4: 3, saddr6: 4, reqid: 5, spi: 6 } as const;
 
-/** Loads a property of the packet's route: its next hop, maximum TCP segment size, or whether it uses IPsec. */
+/** Loads a property of the packet's route, such as its next hop, TCP MSS, or whether it uses IPsec. */
 export interface Route {
   readonly kind: "rt";
   readonly key: keyof typeof routeKeys;
@@ -65,7 +65,7 @@ export interface Xfrm {
   readonly kind: "xfrm";
   readonly key: keyof typeof xfrmKeys;
   readonly direction: "in" | "out";
-  /** Index of the state if the packet has several. 0 is the outermost. */
+  /** Which IPsec state to use if several are nested. 0 is the outermost. */
   readonly nesting?: number;
   readonly into: Register;
 }

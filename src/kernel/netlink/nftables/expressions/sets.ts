@@ -4,18 +4,17 @@ import { text, u32be } from "../../wire.ts";
 import { exactly, expressionCodec, type Register, register, required } from "../codecs.ts";
 
 /**
- * Looks up a register's value in a set, and continues with the rule if the set contains it. With `into` the
- * set is a map, and its data is loaded into that register. If `into` is "verdict", the set is a verdict map
- * and its verdict applies.
+ * Matches if a register's value is in a set. For a map, the mapped data is loaded into the `into` register.
+ * For a verdict map, `into` is "verdict" and the mapped verdict is applied.
  */
 export interface Lookup {
   readonly kind: "lookup";
   readonly set: string;
   readonly from: Register;
   readonly into?: Register;
-  /** Continue with the rule if the set does not contain the value. */
+  /** Matches if the value is not in the set. */
   readonly inverted?: true;
-  /** Id of the set, if the same batch creates it. An anonymous set can be identified only by its id. */
+  /** The set's ID, if it is created in the same batch. This is the only way to refer to an anonymous set. */
   readonly setId?: number;
 }
 

@@ -31,14 +31,11 @@ export const immediateCodec = expressionCodec(
   },
 );
 
-/**
- * Drops the packet and notifies the sender by a TCP reset or an ICMP error. "icmpx" sends ICMP or ICMPv6,
- * whichever fits the packet.
- */
+/** Drops the packet and replies with a TCP reset or ICMP error. "icmpx" picks ICMP or ICMPv6 as needed. */
 export interface Reject {
   readonly kind: "reject";
   readonly with: "icmp" | "tcp-reset" | "icmpx";
-  /** Code of the ICMP or ICMPv6 error. For "icmpx" a number of enum nft_reject_inet_code, for a TCP reset 0. */
+  /** The ICMP or ICMPv6 code, an enum nft_reject_inet_code value for "icmpx", or 0 for a TCP reset. */
   readonly code: number;
 }
 

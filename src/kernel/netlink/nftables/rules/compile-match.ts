@@ -11,8 +11,8 @@ import { load } from "./load.ts";
 import { fieldsOfTerm, type Term } from "./term.ts";
 
 /**
- * Returns the steps of a match, without the protocol checks that must precede them. Throws RangeError,
- * INVALID_ADDRESS or INVALID_PREFIX if the operand does not fit the term.
+ * Compiles a match, excluding the protocol checks that must precede it. Throws RangeError, INVALID_ADDRESS or
+ * INVALID_PREFIX if the operand is invalid for the term.
  */
 export function compileMatch(left: Term, op: MatchOperator, right: Operand): readonly RuleStep[] {
   if (isSet(right)) return [...load(left), lookup(op, right.set)];
@@ -64,7 +64,7 @@ function isInterval(part: KeyPart): boolean {
   return typeof part === "object" || (typeof part === "string" && part.includes("/"));
 }
 
-/** Returns the field of a term. Throws RangeError for a concatenation. */
+/** Returns a term's only field type. Throws RangeError for a concatenation. */
 function single(left: Term): FieldType {
   const [field, ...more] = fieldsOfTerm(left);
   if (field === undefined || more.length > 0)
@@ -85,10 +85,7 @@ function cmp(op: Comparison, value: Buffer): Expression {
 
 const isOrder = (op: Comparison) => op !== "==" && op !== "!=";
 
-/**
- * Loads a value so that the kernel can compare it. Since the kernel compares bytes as memcmp does, integers
- * must be in network order for "<" and the like.
- */
+/** Loads a value, converting it to network order for "<" and the like, since the kernel uses memcmp. */
 function loadComparable(left: Term, field: FieldType, op: Comparison): readonly Expression[] {
   const { order, size } = fieldDatatype(field);
   if (!isOrder(op) || order === "network" || size === 1) return load(left);
@@ -113,7 +110,7 @@ function inRange(left: Term, op: Comparison, { from, to }: FieldRange): readonly
   return [...loaded, { kind: "range", from: 0, op, ...range }];
 }
 
-/** Compares a value with a prefix. A prefix of whole bytes of a header needs no mask: only these bytes are loaded. */
+/** Compiles a prefix match. Byte-aligned prefixes on header fields use a shorter load instead of a mask. */
 function inPrefix(left: Term, op: Comparison, text: string): readonly Expression[] {
   const field = single(left);
   const { low, high } = boundsOf(field, text);
@@ -133,7 +130,7 @@ function maskStep(mask: Buffer): Expression {
   return { kind: "mask", from: 0, into: 0, length: mask.length, mask: mask.toString("hex"), xor };
 }
 
-/** Tests whether any of several bits is set: masks the value with these bits and compares the result with zero. */
+/** Compiles a bit test by masking the value and comparing the result with zero. */
 function bits(
   left: Term,
   op: "has" | "lacks",

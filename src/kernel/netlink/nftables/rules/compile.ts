@@ -14,8 +14,8 @@ import { load } from "./load.ts";
 import { fieldsOfTerm, type MapTerm, type Term } from "./term.ts";
 
 /**
- * Compiles clauses to a rule for a table of `family`. Inserts the protocol checks that header fields need, as
- * nft does: in an inet table, `ip daddr` comes after `meta nfproto ipv4`. Throws RangeError, INVALID_ADDRESS
+ * Compiles clauses into a rule for a table of the given family. Like nft, it inserts implicit protocol
+ * checks: in an inet table, `ip daddr` is preceded by `meta nfproto ipv4`. Throws RangeError, INVALID_ADDRESS
  * or INVALID_PREFIX for an invalid clause.
  */
 export function rule(family: TableFamily, clauses: readonly Clause[], comment?: string): RuleDefinition {
@@ -24,7 +24,7 @@ export function rule(family: TableFamily, clauses: readonly Clause[], comment?: 
   return { steps, ...compact({ comment }) };
 }
 
-/** Compiles each list of clauses to a rule, for example to fill a chain. Throws the errors of {@link rule}. */
+/** Compiles each list of clauses into a rule. Throws the same errors as {@link rule}. */
 export function rules(family: TableFamily, lists: readonly (readonly Clause[])[]): readonly RuleDefinition[] {
   return lists.map((clauses) => rule(family, clauses));
 }
@@ -71,7 +71,7 @@ function someFlags(flags: readonly NatFlag[]): { readonly flags?: readonly NatFl
 
 const isMap = (to: NatClause["to"]): to is MapTerm => "term" in to;
 
-/** The map's data is an address, followed in the next slots by a port unless the clause says "address". */
+/** Compiles map-based NAT. Each map value is an address and, unless `data` is "address", a port. */
 function natByMap(clause: NatClause, to: MapTerm, known: KnownProtocols): readonly Expression[] {
   const { type, family, flags } = clause;
   const port = clause.data === "address" ? {} : { port: slotsOf(family === "ip" ? 4 : 16) };
@@ -105,14 +105,14 @@ function verdicts(
   return [...loaded, { kind: "lookup-anonymous", type, elements, from: 0, into: "verdict" }];
 }
 
-/** Steps that load values, the slots of the values, and the next free slot. */
+/** A list of load expressions, the register slots they fill, and the next free slot. */
 interface Loaded<S> {
   readonly loads: readonly Expression[];
   readonly slots: S;
   readonly next: number;
 }
 
-/** Each value gets a register of 16 bytes, which is four slots. */
+/** Each value gets a full 16-byte register, which is four slots. */
 const registerSlots = 4;
 
 function loadPart(field: FieldType, part: KeyPart | undefined, from: number): Loaded<readonly number[]> {
@@ -136,7 +136,7 @@ function natAddress(
   return { loads, next, slots: compact({ address, addressEnd }) };
 }
 
-/** Loads a port, or both ends of a range, into registers from slot `from` up. */
+/** Loads a port, or both ends of a range, into registers starting at slot `from`. */
 function inetPort(
   part: KeyPart | undefined,
   from: number,
@@ -163,7 +163,7 @@ class KnownProtocols {
     if (family === "bridge" || family === "netdev" || family === "arp") this.#known.set("link", "ether");
   }
 
-  /** Records that the rule itself checks a protocol, as `meta l4proto tcp` does. */
+  /** Records an explicit protocol match in the rule, such as `meta l4proto tcp`. */
   note(term: Term, value: unknown): void {
     if (typeof value !== "string") return;
     if (term.term === "meta" && term.key === "l4proto") this.#known.set("transport", value);

@@ -1,14 +1,14 @@
 import type { CtKey, MetaKey, PayloadBase } from "../expressions/index.ts";
 import type { FieldType } from "../fields.ts";
 
-/** Protocols that a packet must have for a header field to exist. */
+/** The protocols a packet must use for a header field to be present. */
 export interface FieldNeeds {
   readonly network?: "ipv4" | "ipv6" | "arp";
   readonly transport?: "tcp" | "udp" | "sctp" | "icmp" | "icmpv6";
   readonly link?: "ether";
 }
 
-/** Position of a header field in bytes, and its type. */
+/** A header field's byte offset, length and type. */
 export interface HeaderFieldPlace {
   readonly base: PayloadBase;
   readonly offset: number;
@@ -36,10 +36,10 @@ const udp = { transport: "udp" } as const;
 const sctp = { transport: "sctp" } as const;
 const icmp = { network: "ipv4", transport: "icmp" } as const;
 const icmpv6 = { network: "ipv6", transport: "icmpv6" } as const;
-/** TCP, UDP and SCTP have their ports at the same position. The rule itself must check the protocol. */
+/** TCP, UDP and SCTP share the same port offsets, so the rule must check the protocol explicitly. */
 const anyTransport = {} as const;
 
-/** Header fields by nft's names. */
+/** Header fields, keyed by nft name. */
 export const headerFields = {
   "ether daddr": field("link", 0, 6, "ether_addr", ether),
   "ether saddr": field("link", 6, 6, "ether_addr", ether),
@@ -70,7 +70,7 @@ export const headerFields = {
   "icmpv6 taddr": field("transport", 8, 16, "ipv6_addr", icmpv6),
 } as const satisfies Readonly<Record<string, HeaderFieldPlace>>;
 
-/** nft's name of a header field. */
+/** A header field name in nft syntax. */
 export type HeaderFieldName = keyof typeof headerFields;
 
 const word: FieldType = { integer: 32, order: "host" };

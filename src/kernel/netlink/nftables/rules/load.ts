@@ -7,26 +7,26 @@ import { fieldDatatype, lengthOfFields } from "../fields.ts";
 import { headerFields } from "./field-types.ts";
 import { fieldsOfTerm, type JenkinsTerm, type MapTerm, type Term } from "./term.ts";
 
-/** Slots for loading a term. The value goes to `into`. Slots from `free` up may hold intermediate values. */
+/** Register allocation for a term. The result goes in `into`; slots from `free` onward are scratch. */
 interface Slots {
   readonly into: number;
   readonly free: number;
 }
 
-/** Intermediate values begin at a register of 16 bytes, which is four slots. A field of any type fits into it. */
+/** Scratch values are aligned to 16-byte registers (four slots), which can hold any field type. */
 const alignment = 4;
 
 function aligned(slot: number): number {
   return Math.ceil(slot / alignment) * alignment;
 }
 
-/** Returns the number of slots that the value of a term takes. */
+/** Returns the number of register slots that a term's value occupies. */
 function slotsOfTerm(term: Term): number {
   if (term.term === "concat") return term.parts.reduce((sum, part) => sum + slotsOfTerm(part), 0);
   return fieldsOfTerm(term).reduce((sum, field) => sum + slotsOf(fieldDatatype(field).size), 0);
 }
 
-/** Returns the steps that load a term into the slots from 0 up. Throws RangeError if there are too few slots. */
+/** Returns the steps that load a term starting at slot 0. Throws RangeError if it doesn't fit. */
 export function load(term: Term): readonly Expression[] {
   const width = term.term === "map" ? keySlots(term) : slotsOfTerm(term);
   if (width > slotCount)
@@ -82,7 +82,7 @@ function mask(slot: number, bits: number, xor: number): Expression {
 function hash(term: JenkinsTerm, { into, free }: Slots): readonly Expression[] {
   const end = free + slotsOfTerm(term.of);
   if (end > slotCount) throw new RangeError("the value to hash is too long for the registers");
-  // The hash includes the padding of each field, which is zero.
+  // The hash covers each field's zero padding too.
   const length = lengthOfFields(fieldsOfTerm(term.of));
   const { modulus, offset, seed } = term;
   return [

@@ -10,7 +10,7 @@ import type {
 import type { FieldType } from "../fields.ts";
 import { ctTypes, type HeaderFieldName, headerFields, metaTypes } from "./field-types.ts";
 
-/** A value that a rule reads: from the packet, from its connection, or generated for it. Plain data. */
+/** Describes a value used in a rule, such as a packet field, conntrack field or generated number. */
 export type Term =
   | { readonly term: "meta"; readonly key: MetaKey }
   | { readonly term: "ct"; readonly key: CtKey; readonly direction?: CtDirection }
@@ -39,28 +39,28 @@ export interface JenkinsTerm {
   readonly seed?: number;
 }
 
-/** The data that a map has for a key. */
+/** The result of a map lookup. */
 export interface MapTerm {
   readonly term: "map";
   readonly key: Term;
   readonly map: string;
-  /** Fields of the map's data. May be absent where the clause determines them, as {@link dnat} does. */
+  /** Field types of the map's values. Optional if the clause implies them, as {@link dnat} does. */
   readonly data?: readonly FieldType[];
 }
 
-/** Reads a property of the packet: its interfaces, mark or protocol. */
+/** Reads packet metadata, such as an interface, the mark or the protocol. */
 export function meta(key: MetaKey): Term {
   return { term: "meta", key };
 }
 
-/** Reads a property of the packet's connection. `direction` is for properties that exist for each direction. */
+/** Reads a field from the packet's conntrack entry. Pass `direction` for per-direction fields. */
 export function ct(key: CtKey, direction?: CtDirection): Term {
   return direction === undefined ? { term: "ct", key } : { term: "ct", key, direction };
 }
 
 /**
- * Looks up a route for the packet: `fib("daddr", "type")`, `fib(["saddr", "iif"], "oif")`. The result
- * "present" tells only whether a route exists.
+ * Looks up a route for the packet, as in `fib("daddr", "type")` or `fib(["saddr", "iif"], "oif")`. Use
+ * "present" to test only whether a route exists.
  */
 export function fib(selectors: FibSelector | readonly FibSelector[], result: FibResult | "present"): Term {
   const list = typeof selectors === "string" ? [selectors] : selectors;
@@ -68,14 +68,14 @@ export function fib(selectors: FibSelector | readonly FibSelector[], result: Fib
   return { term: "fib", selectors: list, result };
 }
 
-/** Reads a header field by its name. {@link rule} inserts the protocol checks that the field needs. */
+/** Reads a named header field. {@link rule} inserts the required protocol checks. */
 export function payload(field: HeaderFieldName): Term {
   return { term: "header", field };
 }
 
 /**
- * Reads bytes at a position in a header, like nft's `@th,96,24`, without checking the protocol. Offset and
- * length are in bits. Throws RangeError unless both are multiples of 8.
+ * Reads raw header data without checking the protocol, like nft's `@th,96,24`. Offset and length are in bits.
+ * Throws RangeError unless both are multiples of 8.
  */
 export function payloadBits(base: PayloadBase, offsetBits: number, lengthBits: number): Term {
   if (offsetBits % 8 !== 0 || lengthBits % 8 !== 0)
@@ -88,10 +88,7 @@ export function numgen(mode: "inc" | "random", modulus: number, offset = 0): Ter
   return { term: "numgen", mode, modulus, offset };
 }
 
-/**
- * Hashes `of` to a number from `offset` to `offset + modulus - 1`. Set a seed if the numbers must stay the
- * same when the rule is created again.
- */
+/** Hashes `of` into [`offset`, `offset + modulus`). Set a seed to keep results stable across reloads. */
 export function jhash(
   of: Term,
   modulus: number,
@@ -101,35 +98,32 @@ export function jhash(
   return { term: "jhash", of, modulus, offset, ...compact({ seed }) };
 }
 
-/** Hashes the packet's connection to a number that is the same for both directions. */
+/** Computes a flow hash that is the same in both directions. */
 export function symhash(modulus: number, offset = 0): Term {
   return { term: "symhash", modulus, offset };
 }
 
-/** Keeps only the bits of `mask`. The term must be four bytes in host order, such as a mark. */
+/** ANDs a term with `mask`. The term must be a host-order 32-bit value, such as a mark. */
 export function masked(of: Term, mask: number): Term {
   return { term: "masked", of, mask: mask >>> 0, xor: 0 };
 }
 
-/** Replaces the bits of `mask` by `bits`. The term must be four bytes in host order, such as a mark. */
+/** Replaces the bits in `mask` with `bits`. The term must be a host-order 32-bit value, such as a mark. */
 export function withBits(of: Term, bits: number, mask = bits): Term {
   return { term: "masked", of, mask: ~mask >>> 0, xor: (bits & mask) >>> 0 };
 }
 
-/** Joins several terms to one key: nft's `a . b`. */
+/** Concatenates terms into one key, like nft's `a . b`. */
 export function concat(...parts: readonly Term[]): Term {
   return { term: "concat", parts };
 }
 
-/** Looks up `key` in the map `name` and reads its data. If the map lacks the key, the rule does not match. */
+/** Looks up `key` in the named map. The rule doesn't match if the key is missing. */
 export function map(key: Term, name: string, data?: readonly FieldType[]): MapTerm {
   return { term: "map", key, map: name, ...compact({ data }) };
 }
 
-/**
- * Returns the types of the fields of a term: several for a concatenation, otherwise one. Throws RangeError
- * for a map whose `data` is absent.
- */
+/** Returns a term's field types (several for a concatenation). Throws RangeError for an untyped map. */
 export function fieldsOfTerm(term: Term): readonly FieldType[] {
   switch (term.term) {
     case "meta":
