@@ -18,8 +18,8 @@ import { close } from "../src/kernel/syscalls.ts";
 const { addAddress, addRoute, changeLink, createLink, deleteLink, setBridgePort } = rtnetlink;
 
 /**
- * The kernel's own share of weft's operations: the same results by the fewest netlink requests, with no
- * fabric, no records and no names. Everything is made in one host namespace.
+ * Kernel baseline for weft's operations: produces the same kernel state with minimal netlink requests,
+ * without the fabric, the store or DNS. Everything is created in one host namespace.
  */
 export class BareNetlink {
   readonly #folder: string;
@@ -28,7 +28,7 @@ export class BareNetlink {
   readonly #netfilter: NetlinkSocket;
   #index = 1 << 20;
 
-  /** Works in the namespace at `host`; `folder` is for the namespaces of sandboxes. */
+  /** Operates on the namespace at `host`. Sandbox namespaces are mounted under `folder`. */
   constructor(host: string, folder: string) {
     this.#folder = folder;
     this.#hostFd = openNetns(host);
@@ -37,7 +37,7 @@ export class BareNetlink {
     nftables.commit(this.#netfilter, nftables.createTable(hostTable.definition));
   }
 
-  /** A bridge with its address, up, in the rule set. Gives its index. */
+  /** Creates and configures a bridge and adds it to the ruleset. Returns its ifindex. */
   createNetwork(n: number): number {
     const index = this.#index++;
     const name = `bench${n}`;
@@ -63,7 +63,7 @@ export class BareNetlink {
     return index;
   }
 
-  /** Takes it out of the rule set and deletes it. */
+  /** Removes the bridge from the ruleset and deletes it. */
   deleteNetwork(n: number, index: number): void {
     const name = `bench${n}`;
     const [a, b] = [n >> 8, n & 0xff];
@@ -79,7 +79,7 @@ export class BareNetlink {
     request(this.#route, [deleteLink(index)]);
   }
 
-  /** A namespace with its files and its loopback up. Gives its path. */
+  /** Creates a namespace and its /etc files, and brings up loopback. Returns the namespace path. */
   createSandbox(n: number): string {
     const path = join(this.#folder, `bare${n}`);
     createNetns(path);
@@ -91,7 +91,10 @@ export class BareNetlink {
     return path;
   }
 
-  /** A veth pair from the bridge into the sandbox with address, route, and the rule that leads to a resolver. Gives its index. */
+  /**
+   * Connects the sandbox to the bridge with a veth pair, then adds its address, default route and DNS
+   * redirect rule. Returns the host-side ifindex.
+   */
   join(n: number, bridge: number, sandbox: string, host: number): number {
     const index = this.#index++;
     const fd = openNetns(sandbox);

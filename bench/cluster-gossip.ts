@@ -14,19 +14,21 @@ import { MemoryNetwork } from "../test/gossip/simulation/memory-network.ts";
 import { seededRandom } from "../test/gossip/simulation/seeded-random.ts";
 import { quantile } from "./measure.ts";
 
-/** The name of this part of the bench. */
 export const clusterGossipPart = "cluster-gossip";
 
-/** How the news of an endpoint spreads among simulated nodes. Times are in virtual ms. */
+/** How fast a new endpoint propagates across simulated nodes. Times are in virtual ms. */
 export interface ClusterGossipFigures {
   readonly nodes: number;
-  /** The share of packets that is lost. */
+  /** Packet loss rate, from 0 to 1. */
   readonly loss: number;
-  /** The time until half, 99 % and all of the other nodes know a new endpoint. Infinite for a node that never hears of it. */
+  /**
+   * Time for a new endpoint to reach 50%, 99% and 100% of the other nodes. A node that never receives the
+   * update counts as Infinity.
+   */
   readonly half: number;
   readonly most: number;
   readonly all: number;
-  /** Bytes that a node sends per second while no endpoint changes. */
+  /** Bytes sent per node per second while the cluster is idle. */
   readonly idleBytes: number;
 }
 
@@ -39,7 +41,7 @@ const network = idOf("a", 0);
 const table = "endpoints";
 const port = 7946;
 
-/** Simulates a cluster in which all nodes have an endpoint on one network, first without loss and then with much. */
+/** Simulates a cluster where every node has an endpoint on one network, at 0% and 25% packet loss. */
 export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> {
   const time = new VirtualTime();
   const random = seededRandom(7);
@@ -54,7 +56,7 @@ export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> 
   const entries = knownEntries();
   const nodes = members.map((member, number) => {
     const transport = wires.transport(member);
-    // The queues are short, because each node starts with news that the others know already.
+    // Keep the queues short: each node starts with updates that its peers already have.
     const database = new NetworkDb(environment, { ...databaseOptions, maxQueued: 1 });
     const keyring = new Keyring([Buffer.alloc(32, 1)]);
     const { name } = member;
@@ -62,12 +64,12 @@ export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> 
     const membership = new Membership(init);
     membership.start(members);
     database.start(membership);
-    ago = 60_000; // a node that has just joined asks others for all entries
+    ago = 60_000; // backdate the join to avoid the initial bulk sync
     void database.joinNetwork(network);
     ago = 0;
     database.create(network, table, idOf("e", number), endpointOf(number));
     for (const message of entries) database.received(message);
-    while (database.broadcasts(0, Number.POSITIVE_INFINITY).length > 0); // the others know that this node is there
+    while (database.broadcasts(0, Number.POSITIVE_INFINITY).length > 0); // peers already know about this node
     return { transport, database, membership };
   });
   await time.run(2000);
@@ -97,7 +99,7 @@ export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> 
   return figures;
 }
 
-/** Lets a node tell of a new endpoint. Returns after how many ms each other node knows it. */
+/** Publishes an endpoint from one node. Returns the propagation delay to each other node, in ms. */
 async function spread(
   time: VirtualTime,
   databases: readonly NetworkDb[],
@@ -117,7 +119,6 @@ async function spread(
   return delays.filter((_, node) => node !== teller);
 }
 
-/** Formats the figures as lines of text. */
 export function clusterGossipTable(figures: readonly ClusterGossipFigures[]): readonly string[] {
   const seconds = (ms: number) => `${(ms / 1000).toFixed(2)} s`;
   return figures.map(
@@ -127,8 +128,8 @@ export function clusterGossipTable(figures: readonly ClusterGossipFigures[]): re
 }
 
 /**
- * Returns the messages that tell a node about the endpoints of all nodes, as another node sends them to a newcomer. Nothing in
- * them is older than what their nodes say themselves, so no node passes it on.
+ * Builds the bulk-sync messages that seed a joining node with every node's endpoint. No entry is older than
+ * its owner's copy, so none gets rebroadcast.
  */
 function knownEntries(): readonly Uint8Array[] {
   const numbers = Array.from({ length: nodeCount }, (_, number) => number);
@@ -162,7 +163,7 @@ function knownEntries(): readonly Uint8Array[] {
   });
 }
 
-/** Returns an entry as EndpointGossip.tell() writes it. */
+/** Builds a table entry in the format written by `EndpointGossip.tell()`. */
 function endpointOf(number: number): Uint8Array {
   const address = addressOf(172, number);
   const macAddress = macFromIpv4(parseIpv4(address));

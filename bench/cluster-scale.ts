@@ -5,11 +5,11 @@ import { lockHolder } from "../src/kernel/index.ts";
 import { TestLab } from "../test/lab/test-lab.ts";
 import { timingOf } from "./measure.ts";
 
-/** The names of these parts of the bench. */
+/** Names that select these benchmarks. */
 export const manyNodesPart = "many-nodes";
 export const manyNetworksPart = "many-networks";
 
-/** What a large cluster costs, by what was measured. */
+/** Formatted results for a large cluster, keyed by measurement. */
 export type ClusterScaleFigures = Readonly<Record<string, string>>;
 
 /** Creates a cluster of 50 nodes on this machine. */
@@ -25,16 +25,16 @@ export async function manyNodes(): Promise<ClusterScaleFigures> {
     const daemons = daemonsOf(lab);
     const each = (what: (pid: number) => number) => daemons.reduce((sum, pid) => sum + what(pid), 0) / count;
     return {
-      [`a lab with a cluster of ${count} nodes, ${ready} of them ready`]: `${seconds.toFixed(1)} s`,
-      "  processor time of each daemon until then": `${(each(busyOf) / 1000).toFixed(2)} s`,
-      "  memory of each daemon, with its share of what they have in common": `${each(memoryOf).toFixed(0)} MB`,
+      [`start a ${count}-node lab cluster (${ready} ready)`]: `${seconds.toFixed(1)} s`,
+      "  startup CPU time per daemon": `${(each(busyOf) / 1000).toFixed(2)} s`,
+      "  memory per daemon (PSS)": `${each(memoryOf).toFixed(0)} MB`,
     };
   } finally {
     await lab.remove();
   }
 }
 
-/** Makes 25 endpoints on each of 200 overlay networks of a cluster of five nodes, network by network. */
+/** Creates 200 overlay networks in sequence on a five-node cluster, with 25 endpoints each. */
 export async function manyNetworks(): Promise<ClusterScaleFigures> {
   const [nodeCount, networkCount, endpointsEach] = [5, 200, 25];
   const lab = new TestLab();
@@ -62,14 +62,14 @@ export async function manyNetworks(): Promise<ClusterScaleFigures> {
         busy: (busy() - before) / endpointsEach,
       });
     }
-    // The first networks warm up the daemons.
+    // Skip the first 20 networks as warm-up.
     const [first, last] = [networks.slice(20, 60), networks.slice(-40)];
     const costs = (of: typeof networks) =>
       [of.map(({ wall }) => wall), of.map(({ busy }) => busy)].map((times) => timingOf(times).medianMs);
     const text = ([wall = 0, processor = 0]: readonly number[]) =>
-      `${wall.toFixed(1)} ms, ${processor.toFixed(1)} ms of processor time`;
+      `${wall.toFixed(1)} ms, ${processor.toFixed(1)} ms CPU`;
     return {
-      [`an endpoint on the networks 21 to 60 of ${networkCount}`]: text(costs(first)),
+      [`create an endpoint on networks 21 to 60 of ${networkCount}`]: text(costs(first)),
       "  on the last 40 networks": text(costs(last)),
     };
   } finally {
@@ -77,12 +77,11 @@ export async function manyNetworks(): Promise<ClusterScaleFigures> {
   }
 }
 
-/** Formats the figures as lines of text. */
 export function clusterScaleTable(figures: ClusterScaleFigures): readonly string[] {
   return Object.entries(figures).map(([what, figure]) => what.padEnd(70) + figure);
 }
 
-/** Returns the pids of the nodes' daemons. */
+/** Returns the daemon PID of each node. */
 export function daemonsOf({ folder, nodes }: TestLab): readonly number[] {
   return nodes.map(({ name }) => {
     const pid = lockHolder(join(folder, "nodes", name, "weft/lock"));
@@ -91,7 +90,7 @@ export function daemonsOf({ folder, nodes }: TestLab): readonly number[] {
   });
 }
 
-/** Returns the processor time that a process has used, in ms: proc_pid_stat(5). */
+/** Returns the CPU time used by a process, in ms. See proc_pid_stat(5). */
 export function busyOf(pid: number): number {
   const fields = readFileSync(`/proc/${pid}/stat`, "utf8")
     .replace(/^.*\) /, "")
@@ -99,7 +98,7 @@ export function busyOf(pid: number): number {
   return (Number(fields[11]) + Number(fields[12])) * 10; // in ticks of 10 ms
 }
 
-/** Returns the memory of a process in MB. Pages that it shares count in part: Pss of proc_pid_smaps_rollup(5). */
+/** Returns the proportional set size (PSS) of a process, in MB. See proc_pid_smaps_rollup(5). */
 export function memoryOf(pid: number): number {
   const text = readFileSync(`/proc/${pid}/smaps_rollup`, "utf8");
   return Number(/^Pss:\s+(\d+)/m.exec(text)?.[1]) / 1000;

@@ -7,20 +7,19 @@ import { WireDriver } from "../test/cnm/wire-driver.ts";
 import { type TestNetns, withNetns } from "../test/netns-fixture.ts";
 import { type Timing, timed, timingOf } from "./measure.ts";
 
-/** The name of this part of the bench. */
 export const conflictProbePart = "conflict-probe";
 
-/** What asking others for an address costs. */
+/** Overhead of probing for address conflicts. */
 export interface ConflictProbeFigures {
   readonly rows: readonly { readonly operation: string; readonly timing: Timing }[];
 }
 
 const runs = 30;
-/** How many join at the same time, and how often. */
+/** Number of concurrent joins, and number of repetitions. */
 const crowd = 50;
 const crowdRuns = 5;
 
-/** Measures joins on networks on a wire with a machine at its other end: with the probe, and without. */
+/** Times joins with and without the conflict probe, on networks shared with an external host. */
 export function conflictProbe(): Promise<ConflictProbeFigures> {
   return withNetns(["host", "machine"], async ({ host, machine }) => {
     const root = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
@@ -49,16 +48,19 @@ async function rowsOf(controller: Controller, host: TestNetns, machine: TestNetn
   machine.exec("ip", "address", "add", "10.52.0.2/16", "dev", "m2");
   const row = async (operation: string, work: Promise<Timing>) => ({ operation, timing: await work });
   return [
-    await row("make an endpoint and join, without the probe", joins(controller, silent)),
+    await row("create an endpoint and join, without the probe", joins(controller, silent)),
     await row("the same with the probe", joins(controller, asking)),
-    await row("the same where a machine has the first free address", joins(controller, held)),
-    await row("refuse an address that a machine has", refusals(controller, held)),
-    await row(`${crowd} sandboxes with an endpoint at once, without the probe`, crowds(controller, silent)),
+    await row("the same, with a conflict on the first free address", joins(controller, held)),
+    await row("reject an address used by another host", refusals(controller, held)),
+    await row(
+      `${crowd} concurrent sandboxes with an endpoint, without the probe`,
+      crowds(controller, silent),
+    ),
     await row("the same with the probe", crowds(controller, asking)),
   ];
 }
 
-/** A network whose bridge has a port that leads to the machine. */
+/** Creates a network whose bridge has an uplink to the external host. */
 async function wireNetwork(
   controller: Controller,
   host: TestNetns,
@@ -114,12 +116,11 @@ async function crowds(controller: Controller, network: Network): Promise<Timing>
   return timingOf(samples.map(({ medianMs }) => medianMs));
 }
 
-/** The figures as lines of text. */
 export function conflictProbeTable({ rows }: ConflictProbeFigures): readonly string[] {
   const line = (name: string, median: string, p95: string) =>
     `${name.padEnd(66)}${median.padStart(9)}${p95.padStart(9)}`;
   return [
-    line("asking others for an address, ms", "median", "p95"),
+    line("address conflict probing, ms", "median", "p95"),
     ...rows.map(({ operation, timing }) =>
       line(operation, timing.medianMs.toFixed(1), timing.p95Ms.toFixed(1)),
     ),

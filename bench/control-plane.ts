@@ -7,18 +7,18 @@ import { LmdbStore } from "../src/store/index.ts";
 import { BareNetlink } from "./bare-netlink.ts";
 import { type Timing, timed, timingOf } from "./measure.ts";
 
-/** One operation at one size. */
+/** Timings for one operation with a given number of existing networks. */
 export interface ControlPlaneRow {
   readonly operation: string;
   readonly networks: number;
   readonly weft: Timing;
-  /** The kernel's share: the same result by bare netlink calls; absent where the operation only tells others. */
+  /** Baseline using raw netlink calls. Absent for rows that don't wait for the kernel work. */
   readonly kernel?: Timing;
-  /** Durable commits in it, of one row below each. */
+  /** Number of durable store commits that the operation makes. */
   readonly commits: number;
 }
 
-/** Everything that was measured in one run. */
+/** Results of one benchmark run. */
 export interface ControlPlaneFigures {
   readonly commit: Timing;
   readonly rows: readonly ControlPlaneRow[];
@@ -26,13 +26,13 @@ export interface ControlPlaneFigures {
 
 const runs = 30;
 
-/** Measures weft's operations beside the kernel's own share of them, with so many networks already there. */
+/** Times weft's operations against the kernel baseline. `sizes` are counts of existing networks. */
 export async function controlPlane(sizes: readonly number[]): Promise<ControlPlaneFigures> {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
   const namespaces = join(folder, "netns");
   mountPrivateFolder(namespaces);
-  // Namespaces full of bridges go at the very end: the kernel takes them down for many seconds, under
-  // the lock that everything measured here wants.
+  // Defer namespace deletion to the end. Tearing down many bridges takes the kernel many seconds, during
+  // which it holds the lock that every measured operation needs.
   const atTheEnd: (() => unknown)[] = [];
   try {
     const commit = await durableCommit(join(folder, "store"));
@@ -46,7 +46,7 @@ export async function controlPlane(sizes: readonly number[]): Promise<ControlPla
   }
 }
 
-/** One awaited transaction of three puts. */
+/** Times a durable transaction with three puts. */
 async function durableCommit(path: string): Promise<Timing> {
   const store = await LmdbStore.open({ path, schema: { version: 1, migrations: [] } });
   const value = { name: "x".repeat(200) };
@@ -94,7 +94,7 @@ interface BareShares {
   readonly sandboxWithEndpoint: Timing;
 }
 
-/** The kernel's share of each operation, with `size` bridges there. */
+/** Measures the kernel baseline for each operation, with `size` existing bridges. */
 async function bareShares(
   namespaces: string,
   size: number,
@@ -174,10 +174,10 @@ async function weftRows(controller: Controller, size: number, bare: BareShares):
       kernel: bare.sandboxWithEndpoint,
       commits: 1,
     },
-    { operation: "leave, until the caller is answered", networks: size, weft: leave.answered, commits: 1 },
+    { operation: "leave, until the call returns", networks: size, weft: leave.answered, commits: 1 },
     { operation: "leave, until complete", networks: size, weft: leave.done, kernel: bare.leave, commits: 2 },
     {
-      operation: "delete a sandbox, until the caller is answered",
+      operation: "delete a sandbox, until the call returns",
       networks: size,
       weft: remove.answered,
       commits: 1,
@@ -190,7 +190,7 @@ async function weftRows(controller: Controller, size: number, bare: BareShares):
       commits: 2,
     },
     {
-      operation: "delete a network, until the caller is answered",
+      operation: "delete a network, until the call returns",
       networks: size,
       weft: networkDelete.answered,
       commits: 1,
@@ -205,7 +205,7 @@ async function weftRows(controller: Controller, size: number, bare: BareShares):
   ];
 }
 
-/** Times until the caller is answered, and until nothing is on its way out any more. */
+/** Measures both the time until the call returns and the time until background teardown finishes. */
 async function answeredAndDone(controller: Controller, work: (run: number) => Promise<void>) {
   const answered: number[] = [];
   const done = await timed(runs, async (run) => {

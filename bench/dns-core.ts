@@ -1,7 +1,7 @@
 /**
- * Queries per second: of the resolver alone, in this thread; over UDP on the loopback interface,
- * answered by the service's thread and asked by this one. dns-packet's decoding and encoding of the
- * same query and answer is the peer in the first part, an echo by node:dgram in the second.
+ * Measures DNS queries per second in two setups: calling the resolver directly, and querying the service's
+ * worker thread over loopback UDP. The baselines are, respectively, dns-packet decoding and encoding the same
+ * messages, and a node:dgram echo server.
  */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
@@ -28,7 +28,7 @@ function query(name: string, type: "A" | "AAAA" | "PTR" | "MX" = "A"): Buffer {
   return encode({ type: "query", id: 1, flags: 0x0100, questions: [{ name, type }] });
 }
 
-/** Publishes 1,000 endpoints of one address each, and a name that ten of them share. */
+/** Publishes 1,000 single-address endpoints, ten of which share an alias. */
 function fill(target: Pick<NameTable, "publish">): void {
   for (let i = 0; i < 1000; i++) {
     const names = i < 10 ? [`c${i}`, "ten"] : [`c${i}`];
@@ -41,7 +41,7 @@ function report(what: string, perSecond: number): void {
   console.log(`${what.padEnd(58)} ${Math.round(perSecond).toLocaleString("en").padStart(10)} /s`);
 }
 
-/** How often `work` runs in a second, after a warm-up. */
+/** Returns how many times per second `work` runs, after a warm-up. */
 function rate(work: () => void): number {
   for (let i = 0; i < 50_000; i++) work();
   const start = performance.now();
@@ -86,7 +86,7 @@ function throughDnsPacket(message: Buffer): Buffer {
   return encode({ type: "response", id: queryId, flags: 0x0580, questions, answers });
 }
 
-/** Keeps `inFlight` queries under way against `port`, and counts what comes back. */
+/** Keeps `inFlight` queries outstanding against `port`. Returns responses per second. */
 async function udpRate(port: number, message: Buffer): Promise<number> {
   const client = createSocket({ type: "udp4", lookup: (host, _options, done) => done(null, host, 4) });
   client.connect(port, "127.0.0.1");
@@ -129,7 +129,7 @@ async function benchService(): Promise<void> {
   await service.close();
 }
 
-/** A worker that sends back what it gets: what node:dgram itself allows. */
+/** Benchmarks an echo worker, which gives the upper bound for node:dgram. */
 async function benchEcho(): Promise<void> {
   const worker = new Worker(fileURLToPath(import.meta.url));
   const [port]: number[] = await once(worker, "message");

@@ -1,5 +1,5 @@
-// npm run bench:dns                          weft's resolver beside others, as tables
-// npm run bench:dns -- --json                the same as JSON
+// Compares weft's resolver with other DNS servers. Usage:
+// npm run bench:dns [-- --json]
 // npm run bench:dns -- --rounds 21 --seconds 5
 import { parseArgs } from "node:util";
 import { withNetns } from "../test/netns-fixture.ts";
@@ -36,14 +36,14 @@ function printPeers(figures: readonly PeerFigures[]): void {
 function printDeletions({ networks, quiet, deleting }: DeletionFigures): void {
   console.log(`\nweft, one query at a time, medians of ${rounds} rounds\n`);
   console.log(
-    `${"ms".padEnd(44)}${"answers".padStart(9)}${"median".padStart(9)}${"p99".padStart(9)}${"most".padStart(9)}${"lost".padStart(7)}`,
+    `${"ms".padEnd(44)}${"answers".padStart(9)}${"median".padStart(9)}${"p99".padStart(9)}${"max".padStart(9)}${"lost".padStart(7)}`,
   );
   const row = (what: string, { answers, medianMs, p99Ms, maxMs, lost }: LatencyFigures) => {
     const times = [medianMs, p99Ms, maxMs].map((ms) => ms.toFixed(3).padStart(9)).join("");
     console.log(`${what.padEnd(44)}${String(answers).padStart(9)}${times}${String(lost).padStart(7)}`);
   };
-  row("nothing else to do", quiet);
-  row(`${networks} networks with a sandbox each are deleted`, deleting);
+  row("idle", quiet);
+  row(`deleting ${networks} networks and sandboxes`, deleting);
 }
 
 await withNetns(["weft", "docker", "podman", "echo"], async ({ weft, docker, podman, echo }) => {

@@ -9,16 +9,15 @@ import { makeBusyboxRoot } from "../test/runtime/busybox-root.ts";
 import type { BesideFigures } from "./peers/beside.ts";
 import { Samples } from "./peers/row.ts";
 
-/** The name of this part of the bench. */
 export const dockerNetworksPart = "docker-networks";
 
-/** The networks that take turns, by the columns of the table: weft's, and Docker's own bridge network. */
+/** The networks to compare, as [table column, network name]: weft's and a native Docker bridge. */
 const networks = [
   ["weft", "app"],
   ["dockerd", "own"],
 ] as const;
 
-/** Measures what Docker's containers wait for weft's networks, and for Docker's own. */
+/** Compares the latency of Docker container operations on weft networks and native networks. */
 export async function dockerNetworks(rounds: number): Promise<BesideFigures> {
   const lab = new TestLab();
   try {
@@ -30,7 +29,7 @@ export async function dockerNetworks(rounds: number): Promise<BesideFigures> {
     await addDocker(lab, node);
     await node.ok("network", "create", "app");
     await shell(lab, node, "docker network create own && docker network create base");
-    await until("Docker knows weft's network", async () =>
+    await until("Docker lists the weft network", async () =>
       (await shell(lab, node, "docker network ls")).includes(" app "),
     );
     const version = await shell(lab, node, "docker version --format '{{.Server.Version}}'");
@@ -48,10 +47,10 @@ export async function dockerNetworks(rounds: number): Promise<BesideFigures> {
 }
 
 async function measure(api: DockerApi, rounds: number) {
-  const started = new Samples("start a container of Docker", "ms");
+  const started = new Samples("start a Docker container", "ms");
   const published = new Samples("start one with a published port", "ms");
   const stopped = new Samples("remove it while it runs", "ms");
-  const connected = new Samples("connect a running container to one more network", "ms");
+  const connected = new Samples("connect a running container to another network", "ms");
   const disconnected = new Samples("disconnect it", "ms");
   const create = (network: string, ports: readonly string[] = []) =>
     api.post<{ readonly Id: string }>("/containers/create", {

@@ -5,29 +5,28 @@ import { type Environment, systemTimers } from "../src/gossip/environment.ts";
 import { NetworkDb } from "../src/gossip/networkdb/index.ts";
 import { memoryInUse } from "./measure.ts";
 
-/** The name of this part of the bench. */
 export const gossipDbPart = "gossip-db";
 
-/** Costs of a large table in the network database. */
+/** Memory and sync cost of a large NetworkDb table. */
 export interface GossipDbFigures {
   readonly entries: number;
   readonly valueBytes: number;
-  /** Growth of heap and buffers, on the node that wrote the entries and on the node that received them. */
+  /** Heap and buffer growth on the writing node and on the joining node. */
   readonly writerBytes: number;
   readonly joinerBytes: number;
   /** Duration of joinNetwork, over TCP on loopback with both nodes in this process. */
   readonly joinMs: number;
-  /** Processor time of both nodes for joinNetwork. Other programs hardly affect it. */
+  /** Combined CPU time of both nodes during joinNetwork. Largely unaffected by background load. */
   readonly joinCpuMs: number;
   readonly sentBytes: number;
-  /** Longest turn of the event loop. */
+  /** Longest event loop iteration. */
   readonly longestTurnMs: number;
 }
 
 const entries = 100_000;
 const valueBytes = 64;
 
-/** Writes a large table on one node, then lets another node join its network. */
+/** Writes a large table on one node, then has a second node join the network. */
 export async function gossipDb(): Promise<GossipDbFigures> {
   const [writer, joiner] = [await LoopbackNode.open("writer"), await LoopbackNode.open("joiner")];
   try {
@@ -41,9 +40,9 @@ export async function gossipDb(): Promise<GossipDbFigures> {
         `endpoint-${i}`.padEnd(25, "x"),
         new Uint8Array(valueBytes).fill(i),
       );
-    await new Promise((resolve) => setTimeout(resolve, 1_000)); // until the queued messages are dropped, because there is no other member
+    await new Promise((resolve) => setTimeout(resolve, 1_000)); // with no other members, queued broadcasts get dropped
     const written = memoryInUse();
-    joiner.db.mergeState(writer.db.localState(true), true); // tells the joiner who is on which network
+    joiner.db.mergeState(writer.db.localState(true), true); // sync network membership to the joiner
     const turns = watchTurns();
     const start = performance.now();
     const cpuBefore = process.cpuUsage();
@@ -64,23 +63,22 @@ export async function gossipDb(): Promise<GossipDbFigures> {
   }
 }
 
-/** Formats the figures as lines of text. */
 export function gossipDbTable(figures: GossipDbFigures): readonly string[] {
   const { entries, valueBytes, writerBytes, joinerBytes, joinMs, joinCpuMs, sentBytes, longestTurnMs } =
     figures;
   const megabytes = (bytes: number) => `${(bytes / 1e6).toFixed(1)} MB`;
   const rows = [
-    [`memory of ${entries} entries of ${valueBytes} bytes, at their writer`, megabytes(writerBytes)],
-    ["  at a node that was sent them", megabytes(joinerBytes)],
-    ["bulk sync of them to a joiner, on loopback", `${(joinMs / 1000).toFixed(2)} s`],
-    ["  processor time of both nodes", `${(joinCpuMs / 1000).toFixed(2)} s`],
+    [`memory of ${entries} entries of ${valueBytes} bytes, on the writer`, megabytes(writerBytes)],
+    ["  on a replica", megabytes(joinerBytes)],
+    ["bulk sync to a joining node over loopback", `${(joinMs / 1000).toFixed(2)} s`],
+    ["  CPU time of both nodes", `${(joinCpuMs / 1000).toFixed(2)} s`],
     ["  bytes sent", megabytes(sentBytes)],
-    ["  longest turn of the event loop, both nodes in one process", `${longestTurnMs.toFixed(0)} ms`],
+    ["  longest event loop stall, both nodes in one process", `${longestTurnMs.toFixed(0)} ms`],
   ];
   return rows.map(([what = "", figure = ""]) => what.padEnd(70) + figure.padStart(12));
 }
 
-/** A node with fixed members. It sends each message over a TCP connection of its own. */
+/** A node with a static member list that opens a new TCP connection for each message. */
 class LoopbackNode implements Cluster {
   readonly self: string;
   readonly db: NetworkDb;
@@ -109,7 +107,7 @@ class LoopbackNode implements Cluster {
     });
   }
 
-  /** Makes two nodes members of each other's cluster. */
+  /** Adds each node to the other's member list. */
   static introduce(a: LoopbackNode, b: LoopbackNode): void {
     for (const [one, other] of [
       [a, b],
@@ -168,7 +166,7 @@ function environment(): Environment {
   };
 }
 
-/** Measures the turns of the event loop. `end` stops and returns the longest turn in ms. */
+/** Times event loop iterations. `end` stops measuring and returns the longest, in ms. */
 function watchTurns(): { end(): number } {
   let last = performance.now();
   let longest = 0;

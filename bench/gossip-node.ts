@@ -1,4 +1,4 @@
-// A gossip node in its own process. It joins the cluster of bench/gossip.ts and reports its processor time and traffic.
+// Child process for bench/gossip.ts. Joins the cluster and reports its CPU usage and traffic.
 
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
@@ -11,25 +11,25 @@ import {
   systemTimers,
 } from "../src/gossip/index.ts";
 
-/** Parameters of the node. */
+/** Configuration sent by the parent process. */
 export interface IdleOrder {
   readonly join: SocketAddress;
-  /** In base64. */
+  /** Base64-encoded gossip key. */
   readonly key: string;
-  /** Expected size of the cluster. */
+  /** Expected cluster size. */
   readonly nodes: number;
   readonly settleMs: number;
   readonly measureMs: number;
 }
 
-/** Costs of the node while the cluster is idle. */
+/** The node's resource usage while the cluster is idle. */
 export interface IdleUsage {
   readonly corePercent: number;
   readonly sentPerSecond: number;
   readonly receivedPerSecond: number;
 }
 
-const [order] = (await once(process, "message")) as [IdleOrder]; // bench/gossip.ts sends it
+const [order] = (await once(process, "message")) as [IdleOrder]; // sent by bench/gossip.ts
 const transport = await openSocketTransport({ bind: { address: parseAddress("127.0.0.1"), port: 0 } });
 const log = { warn: () => {}, info: () => {} };
 const node = new Membership({

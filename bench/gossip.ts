@@ -17,23 +17,22 @@ import {
 import type { IdleOrder, IdleUsage } from "./gossip-node.ts";
 import { quantile } from "./measure.ts";
 
-/** The name of this part of the bench. */
 export const gossipPart = "gossip";
 
-/** Costs of gossip. */
+/** CPU and bandwidth cost of gossip. */
 export interface GossipFigures {
-  /** Processor time in µs to build, encrypt, decrypt and decode a packet of 1,400 bytes. */
+  /** CPU time in µs to build, encrypt, decrypt and decode a 1,400-byte packet. */
   readonly packet: {
     readonly aes128: number;
     readonly aes256: number;
-    /** The part of `aes128` that node:crypto alone needs for as many bytes. */
+    /** Baseline for `aes128`: node:crypto alone on a payload of the same size. */
     readonly bareAes128: number;
     readonly messages: number;
     readonly bytes: number;
-    /** Encoding one message. A node does this once, even if it sends the message many times. */
+    /** Time to encode one message. Retransmissions reuse the encoded form. */
     readonly message: number;
   };
-  /** One node of an idle cluster, in its own process. */
+  /** Resource usage of one node in an idle cluster, measured in a separate process. */
   readonly idle: {
     readonly nodes: number;
     readonly corePercent: number;
@@ -42,7 +41,7 @@ export interface GossipFigures {
   };
 }
 
-/** Measures the packet and the idle node. Takes about a minute. */
+/** Measures per-packet cost and idle resource usage. Takes about a minute. */
 export async function gossipBench(): Promise<GossipFigures> {
   const [aes128 = 0, aes256 = 0, bareAes128 = 0, all = 0] = timesOf([
     packetWork(16),
@@ -63,11 +62,10 @@ export async function gossipBench(): Promise<GossipFigures> {
   };
 }
 
-/** Formats the figures as lines of text. */
 export function gossipTable({ packet, idle }: GossipFigures): readonly string[] {
   const kB = (bytes: number) => `${(bytes / 1000).toFixed(2)} kB/s`;
   return [
-    `a gossip packet of ${packet.bytes} bytes and ${packet.messages} messages, put together, sealed, opened and read:`,
+    `a gossip packet of ${packet.bytes} bytes and ${packet.messages} messages, built, encrypted, decrypted and decoded:`,
     `  AES-128 ${packet.aes128.toFixed(1)} µs, AES-256 ${packet.aes256.toFixed(1)} µs (node:crypto alone ${packet.bareAes128.toFixed(1)} µs); writing one message ${packet.message.toFixed(2)} µs`,
     `an idle node among ${idle.nodes}: ${idle.corePercent.toFixed(2)} % of a core, ${kB(idle.sentPerSecond)} sent, ${kB(idle.receivedPerSecond)} received`,
     "",
@@ -82,9 +80,9 @@ const alive = (i: number) => ({
   meta: Buffer.from("meta"),
   versions: Uint8Array.of(1, 5, 2, 0, 0, 0),
 });
-/** Together they have about 1,400 bytes. */
+/** Enough messages to fill a packet of about 1,400 bytes. */
 const messages = Array.from({ length: 20 }, (_, i) => alive(i));
-/** The messages as they wait in the queue. */
+/** The encoded messages, as stored in the broadcast queue. */
 const written = messages.map(encodeAlive);
 const warmRounds = 5;
 const rounds = 15;
@@ -99,7 +97,7 @@ function packetWork(keyBytes: number): () => void {
   return () => readPacket(keyring, makePacket(keyring));
 }
 
-/** Encrypts and decrypts as many bytes with node:crypto alone. */
+/** Baseline: encrypts and decrypts the same payload directly with node:crypto. */
 function bareAes(): () => void {
   const bytes = encodeCompound(written, crcBytes);
   const [secret, nonce] = [createSecretKey(Buffer.alloc(16, 1)), Buffer.alloc(12)];
@@ -115,8 +113,8 @@ function bareAes(): () => void {
 }
 
 /**
- * Returns the median processor time of each function in µs. Each round measures all functions, so that none is measured
- * before the JavaScript engine has compiled it.
+ * Returns the median CPU time of each function, in µs. Every round runs all the functions, so they are all
+ * JIT-compiled before measurement starts.
  */
 function timesOf(works: readonly (() => unknown)[]): readonly number[] {
   const samples = works.map((): number[] => []);
@@ -148,7 +146,7 @@ const key = Buffer.alloc(32, 7);
 const settleMs = 20_000;
 const measureMs = 30_000;
 
-/** Measures one node in its own process, in an encrypted cluster with 99 nodes in this process, on loopback. */
+/** Measures a node in a child process, in an encrypted loopback cluster with 99 in-process peers. */
 async function idleNode(): Promise<GossipFigures["idle"]> {
   const address = parseAddress("127.0.0.1");
   const log = { warn: () => {}, info: () => {} };
@@ -174,7 +172,7 @@ async function idleNode(): Promise<GossipFigures["idle"]> {
       measureMs,
     };
     child.send(order);
-    const [usage] = (await once(child, "message")) as [IdleUsage]; // gossip-node.ts sends one
+    const [usage] = (await once(child, "message")) as [IdleUsage]; // sent by gossip-node.ts
     return { nodes, ...usage };
   } finally {
     child.kill();

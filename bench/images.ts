@@ -12,20 +12,19 @@ import { ownNetns, runProgram } from "../test/peers/programs.ts";
 import type { BesideFigures } from "./peers/beside.ts";
 import { Samples } from "./peers/row.ts";
 
-/** The name of this part of the bench. */
 export const imagesPart = "images";
 
 /** A daemon that pulls and runs images. */
 interface Runner {
   readonly who: "weft" | "dockerd";
-  /** Its command line, up to the subcommand. */
+  /** CLI arguments that precede the subcommand. */
   readonly command: readonly [string, ...string[]];
   readonly netns: string;
-  /** Where it keeps its images. */
+  /** Image storage directory. */
   readonly folder: string;
 }
 
-/** Measures pulls, their room on the disk, and `run --rm`, beside the newest Docker. */
+/** Compares pull time, disk usage and `run --rm` latency with the latest Docker. */
 export async function images(rounds: number): Promise<BesideFigures> {
   let figures: BesideFigures = { versions: {}, rows: [] };
   await withDaemon((daemon) =>
@@ -55,9 +54,9 @@ export async function images(rounds: number): Promise<BesideFigures> {
 }
 
 async function measure(rounds: number, runners: readonly Runner[]) {
-  const firstPull = new Samples("pull an image of Debian's packages with Python", "ms");
+  const firstPull = new Samples("pull a Debian image with Python", "ms");
   const laterPull = new Samples("pull one that differs in a layer of 1 MB", "ms");
-  const disk = new Samples("disk for ten such images", "MB");
+  const disk = new Samples("disk usage of ten such images", "MB");
   const run = new Samples("run --rm of a pulled image", "ms");
   const timeOf = async ({ command: [program, ...options] }: Runner, ...args: string[]) => {
     const start = performance.now();

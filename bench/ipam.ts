@@ -8,7 +8,7 @@ import { addressPart, type Family, type IpAddress, parseAddress } from "../src/c
 import { BuiltinAllocator, type PoolId, writeLease } from "../src/ipam/index.ts";
 import { LmdbStore, MemoryStore, type Store } from "../src/store/index.ts";
 
-/** One line of the table: what was measured, and the figure with its unit. */
+/** One table row: a label and a formatted value with its unit. */
 export interface IpamFigure {
   readonly what: string;
   readonly figure: string;
@@ -16,7 +16,7 @@ export interface IpamFigure {
 
 const million = 1_000_000;
 
-/** Takes 1,000,000 addresses of a /8, one by one: ns each, and what the pool then costs in memory. */
+/** Allocates 1,000,000 addresses sequentially from a /8. Reports ns per address and memory use. */
 export function millionInOrder(): readonly IpamFigure[] {
   const { allocator, poolId } = withPool("10.0.0.0/8");
   const before = memoryInUse();
@@ -25,16 +25,16 @@ export function millionInOrder(): readonly IpamFigure[] {
   });
   const measured = memoryInUse() - before;
   return [
-    { what: "take 1,000,000 of a /8, lowest first", figure: perOperation(elapsed, million) },
-    { what: "  its bitmap, bytes of bits", figure: `${allocator.bitmapBytes(poolId)} B` },
-    { what: "  its growth of heap and buffers, measured", figure: `${measured} B` },
+    { what: "allocate 1,000,000 of a /8, lowest first", figure: perOperation(elapsed, million) },
+    { what: "  bitmap size", figure: `${allocator.bitmapBytes(poolId)} B` },
+    { what: "  heap and buffer growth, measured", figure: `${measured} B` },
   ];
 }
 
-/** Takes the 1,048,574 addresses of a /12 by address, in random order: ns each, and the most it costs in memory. */
+/** Requests all 1,048,574 addresses of a /12 in random order. Reports ns each and peak memory. */
 export function millionAtRandom(): readonly IpamFigure[] {
   const size = 2 ** 20;
-  // An odd factor permutes the offsets. The first and the last address are reserved.
+  // Multiplying by an odd number permutes the offsets. The first and last addresses are reserved.
   const addresses = Array.from({ length: size }, (_, i) => (i * 0x9e3b1) % size)
     .filter((at) => at > 0 && at < size - 1)
     .map((at) => ipv4(0x0a000000 + at));
@@ -50,15 +50,15 @@ export function millionAtRandom(): readonly IpamFigure[] {
     if (i % 65_536 === 65_535) worst = Math.max(worst, memoryInUse() - before);
   }
   return [
-    { what: "take 1,048,574 of a /12 by address, at random", figure: perOperation(elapsed, size) },
+    { what: "allocate 1,048,574 of a /12 by address, at random", figure: perOperation(elapsed, size) },
     {
-      what: "  largest growth of heap and buffers meanwhile",
-      figure: `${((worst * 8) / size).toFixed(2)} bits an address of the pool`,
+      what: "  peak heap and buffer growth",
+      figure: `${((worst * 8) / size).toFixed(2)} bits per pool address`,
     },
   ];
 }
 
-/** Releases and takes addresses of a /16 that is half full: ns for a pair. */
+/** Releases and reallocates addresses in a half-full /16. Reports ns per pair of operations. */
 export function releaseAndRequest(): readonly IpamFigure[] {
   const { allocator, poolId } = withPool("10.0.0.0/16");
   const held = takeMany(allocator, poolId, 32_768);
@@ -75,7 +75,7 @@ export function releaseAndRequest(): readonly IpamFigure[] {
   ];
 }
 
-/** Takes addresses of an IPv6 /64, lowest first and by random address. */
+/** Allocates from an IPv6 /64, first sequentially and then at random addresses. */
 export function inIpv6(): readonly IpamFigure[] {
   const { allocator, poolId } = withPool("fd00:1:2:3::/64");
   const ordered = elapsedNs(() => takeMany(allocator, poolId, 100_000));
@@ -90,13 +90,13 @@ export function inIpv6(): readonly IpamFigure[] {
   });
   const measured = (memoryInUse() - before) / chosen.length;
   return [
-    { what: "take 100,000 of an IPv6 /64, lowest first", figure: perOperation(ordered, 100_000) },
-    { what: "take 100,000 of an IPv6 /64 by random address", figure: perOperation(random, 100_000) },
-    { what: "  its growth of heap and buffers", figure: `${measured.toFixed(0)} B an address` },
+    { what: "allocate 100,000 of an IPv6 /64, lowest first", figure: perOperation(ordered, 100_000) },
+    { what: "allocate 100,000 of an IPv6 /64 by random address", figure: perOperation(random, 100_000) },
+    { what: "  heap and buffer growth", figure: `${measured.toFixed(0)} B per address` },
   ];
 }
 
-/** Takes and gives back pools of the allocator's choice: with one alive, and 65,536 of them at once. */
+/** Times automatic pool allocation: request/release cycles, then 65,536 pools held together. */
 export function pools(): readonly IpamFigure[] {
   const allocator = new BuiltinAllocator({ hostId: "bench" });
   const request = { addressSpace: "GlobalDefault", options: {}, exclude: [], family: 4 as const };
@@ -108,12 +108,12 @@ export function pools(): readonly IpamFigure[] {
     for (let i = 0; i < 65_536; i++) allocator.requestPool(request);
   });
   return [
-    { what: "take and release a pool of the allocator's choice", figure: perOperation(paired, pairs) },
-    { what: "take all 65,536 /24 of 10.0.0.0/8", figure: perOperation(all, 65_536) },
+    { what: "allocate and release an automatic pool", figure: perOperation(paired, pairs) },
+    { what: "allocate all 65,536 /24 of 10.0.0.0/8", figure: perOperation(all, 65_536) },
   ];
 }
 
-/** Takes 1,000 addresses and records their leases in one transaction: ns an address, the commit included. */
+/** Allocates and stores 1,000 leases per transaction. Reports ns per address, including the commit. */
 export async function thousandInOneTransaction(store: Store, name: string): Promise<readonly IpamFigure[]> {
   const { allocator, poolId } = withPool("10.0.0.0/16");
   const rounds = 20;
@@ -136,14 +136,14 @@ export async function thousandInOneTransaction(store: Store, name: string): Prom
   const elapsed = Number(process.hrtime.bigint() - start);
   return [
     {
-      what: `take 1,000 and record them in one transaction, ${name}`,
+      what: `allocate 1,000 and record them in one transaction, ${name}`,
       figure: perOperation(elapsed, rounds * count),
     },
     { what: "  the transaction as a whole", figure: `${(elapsed / rounds / 1e6).toFixed(2)} ms` },
   ];
 }
 
-/** Takes 200 addresses and records each in a transaction of its own, one after the other: the cost of a lone container. */
+/** Stores 200 leases in separate, sequential transactions, as when containers start one at a time. */
 export async function oneByOne(store: Store, name: string): Promise<readonly IpamFigure[]> {
   const { allocator, poolId } = withPool("10.0.0.0/16");
   const count = 200;
@@ -153,25 +153,23 @@ export async function oneByOne(store: Store, name: string): Promise<readonly Ipa
     await store.transact((transaction) => writeLease(transaction, lease));
   }
   const elapsed = Number(process.hrtime.bigint() - start);
-  return [
-    { what: `take one and record it, one after the other, ${name}`, figure: perOperation(elapsed, count) },
-  ];
+  return [{ what: `allocate and record one at a time, ${name}`, figure: perOperation(elapsed, count) }];
 }
 
-/** What needs no store. */
+/** Runs the allocator benchmarks, which don't need a store. */
 export function measureAllocator(): readonly IpamFigure[] {
-  // Once for nothing: what the compiler keeps would otherwise be counted as the bitmap's.
+  // Warm up first, so that JIT allocations aren't counted as bitmap memory.
   millionInOrder();
   millionAtRandom();
   return [...millionInOrder(), ...millionAtRandom(), ...releaseAndRequest(), ...inIpv6(), ...pools()];
 }
 
-/** What goes through a store, which `name` says. */
+/** Runs the lease persistence benchmarks. `name` labels the store in the output. */
 export async function measureLedger(store: Store, name: string): Promise<readonly IpamFigure[]> {
   return [...(await thousandInOneTransaction(store, name)), ...(await oneByOne(store, name))];
 }
 
-/** All figures: of the allocator, and of the ledger over a store in memory and one on disk. */
+/** Benchmarks the allocator, and the lease ledger on both an in-memory and an on-disk store. */
 export async function measureIpam(): Promise<readonly IpamFigure[]> {
   const folder = mkdtempSync(join(tmpdir(), "weft-bench-"));
   const memory = new MemoryStore();
@@ -190,7 +188,6 @@ export async function measureIpam(): Promise<readonly IpamFigure[]> {
   }
 }
 
-/** Prints figures as a table. */
 export function printFigures(figures: readonly IpamFigure[]): void {
   const width = Math.max(...figures.map(({ what }) => what.length));
   for (const { what, figure } of figures) console.log(`${what.padEnd(width)}  ${figure}`);
@@ -222,7 +219,7 @@ function perOperation(elapsed: number, count: number): string {
   return `${(elapsed / count).toFixed(0)} ns`;
 }
 
-/** Bytes of heap and array buffers that are alive. */
+/** Returns the size of the live heap and array buffers, in bytes. */
 function memoryInUse(): number {
   for (let i = 0; i < 3; i++) collectGarbage();
   const { heapUsed, arrayBuffers } = process.memoryUsage();

@@ -1,9 +1,9 @@
-// npm run bench                            everything, as tables
-// npm run bench -- --json                  the same as JSON
-// npm run bench -- --sizes 10              the control plane at other numbers of networks
-// npm run bench -- --only networks,ports   only these parts
-// npm run bench -- --rounds 9              more rounds of what is measured in turn; 5 without
-// npm run bench -- --sandboxes 500         how many commands the daemon's part runs at once; 2000 without
+// Usage: npm run bench [-- OPTIONS]. By default, runs every benchmark and prints tables.
+// --json: print JSON instead
+// --sizes 10: network counts for the control plane benchmark
+// --only networks,ports: run only these benchmarks
+// --rounds 9: rounds per comparison (default 5)
+// --sandboxes 500: containers to run in the daemon benchmark (default 2000)
 
 import { parseArgs } from "node:util";
 import { clusterGossip, clusterGossipPart, clusterGossipTable } from "./cluster-gossip.ts";
@@ -39,10 +39,7 @@ import { servicesTable } from "./services/figure.ts";
 import { serviceFigures, serviceParts } from "./services/services.ts";
 import { tracePart, traces } from "./trace.ts";
 
-/**
- * What can be measured: weft beside the kernel's own share, beside others, with many published ports, the daemon,
- * the network database and gossip.
- */
+/** The benchmark names accepted by `--only`. */
 const allParts = [
   "control-plane",
   conflictProbePart,
@@ -69,7 +66,7 @@ const allParts = [
   portForwardPart,
 ];
 
-// With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start: 80 ms of each weft command.
+// NODE_EXTRA_CA_CERTS makes Node load hundreds of certificates at startup, adding 80 ms per command.
 delete process.env.NODE_EXTRA_CA_CERTS;
 
 const { values } = parseArgs({
@@ -84,15 +81,15 @@ const { values } = parseArgs({
 const parts = new Set(values.only.split(","));
 const unknown = [...parts].filter((part) => !allParts.includes(part));
 if (unknown.length > 0)
-  throw new RangeError(`nothing is called ${unknown.join(", ")}: --only takes ${allParts.join(", ")}`);
+  throw new RangeError(`unknown benchmark ${unknown.join(", ")}: --only takes ${allParts.join(", ")}`);
 const rounds = Number(values.rounds);
 if (!Number.isInteger(rounds) || rounds < 1)
-  throw new RangeError(`--rounds ${values.rounds}: it takes a whole number of rounds, 1 or more`);
+  throw new RangeError(`--rounds ${values.rounds}: expected a positive integer`);
 
 const ms = (timing: Timing | undefined) =>
   (timing === undefined ? "" : timing.medianMs.toFixed(2)).padStart(9);
 
-/** The aim: creating costs under twice the kernel's share and one durable commit. */
+/** The target for create operations is under twice the kernel baseline plus one durable commit. */
 function print({ commit, rows }: ControlPlaneFigures): void {
   console.log(
     `one durable commit of three keys: ${commit.medianMs.toFixed(2)} ms (median of ${commit.runs})\n`,

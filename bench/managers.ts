@@ -5,18 +5,17 @@ import { TestLab } from "../test/lab/test-lab.ts";
 import { type ClusterScaleFigures, daemonsOf, memoryOf } from "./cluster-scale.ts";
 import { timed, timingOf } from "./measure.ts";
 
-/** The name of this part of the bench. */
 export const managersPart = "managers";
 
 let lastAddress = 256;
 
-/** Returns an address that no node has spare, so that the node has to ask a manager. */
+/** Returns an address that isn't preallocated to any node, which forces a request to a manager. */
 function nextAddress(): string {
   lastAddress++;
   return `10.9.${lastAddress >> 8}.${lastAddress & 255}`;
 }
 
-/** Measures a lab with one manager beside a lab with three managers, and how soon the second lab answers after a manager's death. */
+/** Compares one-manager and three-manager clusters, and measures leader failover time. */
 export async function severalManagers(): Promise<ClusterScaleFigures> {
   const [single, triple] = [new TestLab(), new TestLab()];
   try {
@@ -32,7 +31,7 @@ export async function severalManagers(): Promise<ClusterScaleFigures> {
     const managers = triple.nodes.slice(0, 3).map((node) => new TestNode(triple, node));
     const memory = (pid = 0) => `${memoryOf(pid).toFixed(0)} MB`;
     return {
-      "a sandbox whose address a manager allocates, 1 manager | 3 managers": `${one} | ${three}`,
+      "container with a manager-allocated address, 1 manager | 3 managers": `${one} | ${three}`,
       "memory of a manager's daemon, 1 manager | 3 managers": `${memory(daemonsOf(single)[0])} | ${memory(daemonsOf(triple)[0])}`,
       "memory of each etcd": managers.map((node) => memory(etcdOf(triple, node))).join(", "),
       "weft run after the leader was killed": await afterLosses(triple, managers, workers[1], "killed"),
@@ -43,20 +42,20 @@ export async function severalManagers(): Promise<ClusterScaleFigures> {
   }
 }
 
-/** Creates a lab of five nodes with a network, and returns its last node. */
+/** Creates a five-node lab with an overlay network, and returns the last node. */
 async function workerOf(lab: TestLab, managers: number): Promise<TestNode> {
   await lab.ok("up", "--nodes", "5", "--managers", String(managers));
   const [manager, , , , worker] = lab.nodes.map((node) => new TestNode(lab, node));
-  if (manager === undefined || worker === undefined) throw new Error("the lab lacks nodes");
+  if (manager === undefined || worker === undefined) throw new Error("too few lab nodes");
   await manager.ok("network", "create", "-d", "overlay", "--subnet", "10.9.0.0/22", "app");
   await until(
-    "the worker has the network",
+    "the network has propagated to the worker",
     async () => (await worker.client.networks({ filters: { name: ["app"] } })).length > 0,
   );
   return worker;
 }
 
-/** Returns how long `weft run` with a chosen address takes right after the leader's loss: the median and the longest of five times. */
+/** Times `weft run --ip` right after losing the leader. Returns the median and max of five runs. */
 async function afterLosses(
   lab: TestLab,
   managers: readonly TestNode[],

@@ -1,14 +1,14 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-/** What a number of runs took, in ms. */
+/** Summary statistics for a series of runs, in ms. */
 export interface Timing {
   readonly runs: number;
   readonly medianMs: number;
   readonly p95Ms: number;
 }
 
-/** Times `work` so often, after some runs that are not counted, and gives the median. */
+/** Times `runs` calls of `work`, after `warmUp` untimed calls. */
 export async function timed(runs: number, work: (run: number) => unknown, warmUp = 20): Promise<Timing> {
   const samples: number[] = [];
   for (let run = 0; run < warmUp + runs; run++) {
@@ -19,12 +19,12 @@ export async function timed(runs: number, work: (run: number) => unknown, warmUp
   return timingOf(samples);
 }
 
-/** The median and the 95th percentile of samples in ms. Throws RangeError when there are none. */
+/** Returns the median and p95 of samples in ms. Throws RangeError if there are no samples. */
 export function timingOf(samples: readonly number[]): Timing {
   return { runs: samples.length, medianMs: quantile(samples, 0.5), p95Ms: quantile(samples, 0.95) };
 }
 
-/** The sample below which this share of all lies. Throws RangeError when there are none. */
+/** Returns the given quantile (0 to 1). Throws RangeError if there are no samples. */
 export function quantile(samples: readonly number[], share: number): number {
   const sorted = [...samples].sort((a, b) => a - b);
   const found = sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))];

@@ -7,16 +7,15 @@ import { makeBusyboxRoot } from "../test/runtime/busybox-root.ts";
 import type { BesideFigures } from "./peers/beside.ts";
 import { Samples } from "./peers/row.ts";
 
-/** The name of this part of the bench. */
 export const podmanNetworksPart = "podman-networks";
 
-/** The networks that take turns, by the columns of the table: weft's, and Podman's own bridge network. */
+/** The networks to compare, as [table column, network name]: weft's and a native Podman bridge. */
 const networks = [
   ["weft", "app"],
   ["podman", "own"],
 ] as const;
 
-/** Measures what containers of Debian's Podman wait for weft's networks, and for Podman's own. */
+/** Compares connect and disconnect latency on weft and native networks, using Debian's Podman. */
 export async function podmanNetworks(rounds: number): Promise<BesideFigures> {
   const lab = new TestLab();
   try {
@@ -38,7 +37,7 @@ export async function podmanNetworks(rounds: number): Promise<BesideFigures> {
 }
 
 async function measure(run: (line: string) => Promise<string>, rounds: number) {
-  const connected = new Samples("connect a running container to one more network", "ms");
+  const connected = new Samples("connect a running container to another network", "ms");
   const disconnected = new Samples("disconnect it", "ms");
   await run("podman run --detach --name box --network base box sleep 100000");
   for (let round = 0; round <= rounds; round++)
@@ -47,7 +46,7 @@ async function measure(run: (line: string) => Promise<string>, rounds: number) {
         [connected, "connect"],
         [disconnected, "disconnect"],
       ] as const) {
-        // The node takes the time, because entering the node takes about as long as the command.
+        // Time this inside the node, because entering the node takes about as long as the command itself.
         const ns = await run(
           `start=$(date +%s%N); podman network ${verb} ${network} box && echo $(($(date +%s%N) - start))`,
         );

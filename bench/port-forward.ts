@@ -7,18 +7,17 @@ import { TestLab } from "../test/lab/test-lab.ts";
 import type { ClusterScaleFigures } from "./cluster-scale.ts";
 import { timed } from "./measure.ts";
 
-/** The name of this part of the bench. */
 export const portForwardPart = "port-forward";
 
 const downloadBytes = 100_000_000;
 
-/** Measures `weft port-forward` from a manager to a task on a worker, beside a published port of the same task. */
+/** Compares `weft port-forward` with a published port, from a manager to a task on a worker. */
 export async function portForward(): Promise<ClusterScaleFigures> {
   const lab = new TestLab();
   try {
     await lab.ok("up");
     const [manager] = lab.nodes.map((node) => new TestNode(lab, node));
-    if (manager === undefined) throw new Error("the lab lacks nodes");
+    if (manager === undefined) throw new Error("too few lab nodes");
     const script = `busybox nc -ll -p 9 -e dd if=/dev/zero bs=${downloadBytes / 100} count=100 status=none & exec busybox nc -ll -p 7 -e cat`;
     const options = "--name box --constraint node.hostname==node2 -p 7:7 -p 9:9 --rootfs /";
     await manager.ok("service", "create", ...options.split(" "), "sh", "-c", script);
@@ -27,10 +26,10 @@ export async function portForward(): Promise<ClusterScaleFigures> {
     const [echoPort, downloadPort] = await forward.ports();
 
     const figures = {
-      "port-forward: a download": await download(() => dial(manager, downloadPort)),
-      "a published port: a download": await download(() => dial(manager, 9, manager.ipv4)),
-      "port-forward: the round trip of one byte": await roundTrip(dial(manager, echoPort)),
-      "a published port: the round trip of one byte": await roundTrip(dial(manager, 7, manager.ipv4)),
+      "port-forward: download": await download(() => dial(manager, downloadPort)),
+      "a published port: download": await download(() => dial(manager, 9, manager.ipv4)),
+      "port-forward: one-byte round trip": await roundTrip(dial(manager, echoPort)),
+      "a published port: one-byte round trip": await roundTrip(dial(manager, 7, manager.ipv4)),
     };
     forward.child.kill();
     return figures;
@@ -43,7 +42,7 @@ async function download(connect: () => Socket): Promise<string> {
   const fetchAll = async () => {
     const socket = connect();
     await once(socket.resume(), "end");
-    if (socket.bytesRead !== downloadBytes) throw new Error(`only ${socket.bytesRead} bytes have come`);
+    if (socket.bytesRead !== downloadBytes) throw new Error(`only ${socket.bytesRead} bytes received`);
     socket.destroy();
   };
   const { medianMs } = await timed(5, fetchAll, 1);

@@ -12,10 +12,9 @@ import { plug } from "../test/e2e/lan.ts";
 import { withHost } from "../test/e2e/test-host.ts";
 import { memoryInUse } from "./measure.ts";
 
-/** The name of this part of the bench. */
 export const remoteEndpointsPart = "remote-endpoints";
 
-/** What the endpoints of other nodes cost a node, by what was measured. */
+/** Formatted cost of tracking remote endpoints, keyed by measurement. */
 export type RemoteEndpointsFigures = Readonly<Record<string, string>>;
 
 const count = 10_000;
@@ -23,7 +22,7 @@ const more = 100;
 const nodes = 50;
 const vtep = parseAddress("192.168.57.1");
 
-/** Lets a node's controller hear of many endpoints on other nodes. Other parts of the bench measure the gossip that brings them. */
+/** Feeds many remote endpoints directly to a controller. Gossip is benchmarked separately. */
 export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
   const figures: Record<string, string> = {};
   const overlay: OverlayFacts = {
@@ -46,7 +45,7 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
         await work();
         const { user, system } = process.cpuUsage(cpu);
         const [wall, busy] = [performance.now() - start, (user + system) / 1000];
-        figures[what] = `${wall.toFixed(0)} ms, ${busy.toFixed(0)} ms of processor time`;
+        figures[what] = `${wall.toFixed(0)} ms, ${busy.toFixed(0)} ms CPU`;
       };
       const network = await host.controller.createNetwork("overlay", "app", {
         options: { [overlayOption.vni]: "70000" },
@@ -55,30 +54,29 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
       await host.controller.createSandbox("box", { endpoints: [{ network, ipv4Address: "10.88.255.1" }] });
       const news = Array.from({ length: count }, (_, number) => newsOf(network.id, number));
       const before = memoryInUse();
-      await time(`${count} endpoints on ${nodes} other nodes, heard at once`, () =>
+      await time(`${count} endpoints on ${nodes} other nodes, in one batch`, () =>
         host.controller.hear(news),
       );
-      figures["  memory for each"] = `${((memoryInUse() - before) / count / 1000).toFixed(1)} kB`;
+      figures["  memory per endpoint"] = `${((memoryInUse() - before) / count / 1000).toFixed(1)} kB`;
       await time(`  ${more} more, one after the other`, async () => {
         for (let i = 0; i < more; i++) await host.controller.hear([newsOf(network.id, count + i)]);
       });
-      await time("  the same news again", () => host.controller.hear(news));
-      await time("  all nodes fall silent", () => host.controller.hear(news.map(silence)));
+      await time("  duplicate updates", () => host.controller.hear(news));
+      await time("  all nodes become unreachable", () => host.controller.hear(news.map(silence)));
       await time("  all nodes return", () => host.controller.hear(news));
-      await time("  a comparison with the kernel", () => noDrift(host.controller));
+      await time("  drift check", () => noDrift(host.controller));
       await host.controller.hear(Array.from({ length: more }, (_, i) => end(newsOf(network.id, count + i))));
       await host.controller.close();
-      await time("  a start of the daemon's controller", () => host.open());
-      await time("  and until it has heard of all endpoints again", () => host.controller.hear(news));
+      await time("  controller restart", () => host.open());
+      await time("  resync after the restart", () => host.controller.hear(news));
       await noDrift(host.controller);
-      await time("  all endpoints end", () => host.controller.hear(news.map(end)));
+      await time("  remove all endpoints", () => host.controller.hear(news.map(end)));
     },
     { overlay },
   );
   return figures;
 }
 
-/** Formats the figures as lines of text. */
 export function remoteEndpointsTable(figures: RemoteEndpointsFigures): readonly string[] {
   return Object.entries(figures).map(([what, figure]) => what.padEnd(60) + figure);
 }

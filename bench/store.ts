@@ -5,7 +5,7 @@ import { pathToFileURL } from "node:url";
 import { open } from "lmdb";
 import { LmdbStore, type Store, type Transaction } from "../src/store/index.ts";
 
-/** One line of the table: what was measured, and the figure with its unit. */
+/** One table row: a label and a formatted value with its unit. */
 export interface StoreFigure {
   readonly what: string;
   readonly figure: string;
@@ -22,7 +22,7 @@ function putThree(tx: Transaction, name: string): void {
   for (let i = 0; i < 3; i++) tx.put(`${name}/${i}`, record(i));
 }
 
-/** Transactions on the disk that holds the temporary folder, beside lmdb without us. */
+/** Compares store transactions with raw LMDB, on the disk that backs the temp directory. */
 export async function storeFigures(): Promise<readonly StoreFigure[]> {
   const folder = mkdtempSync(join(tmpdir(), "weft-bench-store-"));
   const store = await LmdbStore.open({ path: join(folder, "weft"), schema: { version: 1, migrations: [] } });
@@ -40,7 +40,7 @@ export async function storeFigures(): Promise<readonly StoreFigure[]> {
   }
 }
 
-/** The peer: the same three texts by lmdb's own call, with the same flags. */
+/** Baseline: the same three puts directly through lmdb, with the same flags. */
 async function rawLmdb(path: string): Promise<StoreFigure> {
   const flags = { noSubdir: false, overlappingSync: false, eventTurnBatching: false };
   const raw = open<string, string>(path, { ...flags, encoding: "string" });
@@ -81,7 +81,7 @@ function reading(store: Store): StoreFigure {
   return { what: "get", figure: `${(((performance.now() - start) * 1000) / count).toFixed(2)} µs` };
 }
 
-/** How long each of `count` runs took, ms. */
+/** Returns the sorted durations of `count` runs, in ms. */
 async function repeat(count: number, run: (n: number) => Promise<unknown>): Promise<number[]> {
   const times: number[] = [];
   for (let n = 0; n < count; n++) {

@@ -5,18 +5,19 @@ import { TestLab } from "../test/lab/test-lab.ts";
 import type { ClusterScaleFigures } from "./cluster-scale.ts";
 import { timed, timingOf } from "./measure.ts";
 
-/** The name of this part of the bench. */
 export const tracePart = "trace";
 
-/** Measures the commands that ask all nodes of a lab, and what a trace costs other traffic. */
+/** Times the cluster-wide diagnostic commands, and measures the effect of tracing on throughput. */
 export async function traces(): Promise<ClusterScaleFigures> {
   const lab = new TestLab();
   try {
     await lab.ok("up");
     const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));
-    if (one === undefined || two === undefined) throw new Error("the lab lacks nodes");
+    if (one === undefined || two === undefined) throw new Error("too few lab nodes");
     await one.ok("network", "create", "-d", "overlay", "app");
-    await until("node2 has the network", async () => (await two.ok("network", "ls")).includes(" app "));
+    await until("the network has propagated to node2", async () =>
+      (await two.ok("network", "ls")).includes(" app "),
+    );
     const run = (node: TestNode, name: string, ...command: readonly string[]) =>
       node.ok("run", "-d", "--name", name, "--network", "app", "-w", "/", "--rootfs", "/", ...command);
     await run(one, "a", "sleep", "1000");
@@ -46,7 +47,7 @@ export async function traces(): Promise<ClusterScaleFigures> {
       "table inet cut { chain in { type filter hook input priority 0; udp dport 4789 drop; }; }",
     );
     figures["weft trace of a lost probe"] = await time("trace", "a", "b:80");
-    figures["weft status with a lost port"] = await time("status");
+    figures["weft status with a blocked port"] = await time("status");
     await b.end();
     return figures;
   } finally {

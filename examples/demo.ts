@@ -1,7 +1,7 @@
-// weft's main job in one go, by its command line, in a throw-away host: two networks, programs that find each other
-// by name, the way out through NAT, a published port, a network that stays apart, and a daemon that is killed while
-// all of it goes on. Then a lab, with one network over several hosts. Run as root: npm run demo
-// `npm run demo -- --ui` shows the live map of a lab instead.
+// A tour of the weft CLI on a throwaway host: DNS service discovery, outbound NAT, a published port, network
+// isolation, and surviving a daemon crash. It ends with a multi-host overlay network in a lab.
+// Run as root: npm run demo
+// Use `npm run demo -- --ui` to see a lab's live map instead.
 
 import { spawnSync } from "node:child_process";
 import { statfsSync } from "node:fs";
@@ -13,12 +13,12 @@ import { Shell, weftProgram } from "./demo/shell.ts";
 import { buildStage, type Stage } from "./demo/stage.ts";
 
 const node = process.execPath;
-/** The words of `weft run` for this Node, on a private copy of the host's files. */
+/** `weft run` arguments that run this Node.js binary on a private copy of the host's filesystem. */
 const hostNode = ["--rootfs", "/", node];
-/** Of linux/magic.h. */
+/** From linux/magic.h. */
 const OVERLAYFS_SUPER_MAGIC = 0x794c7630;
 
-/** Throws when the demo did not show what it is to show. */
+/** Fails the demo unless `condition` holds. */
 function expect(condition: boolean, what: string): void {
   if (!condition) throw new Error(`the demo failed: ${what}`);
 }
@@ -89,7 +89,7 @@ async function play(folders: readonly string[], stage: Stage, host: Shell, outsi
   await host.weft(["down", "--purge", "-f"]);
 }
 
-/** The nodes of a lab do not see the demo's own programs if the repository is below /tmp. */
+/** Inline scripts, because lab nodes can't see the demo's files if the repository is under /tmp. */
 const lineServer = `require("http").createServer((_, answer) => answer.end("hello from node1")).listen(80)`;
 const lineClient = `fetch("http://web/").then((answer) => answer.text()).then(console.log)`;
 
@@ -143,7 +143,7 @@ async function playAll(): Promise<void> {
     await playCluster(host);
     over = true;
   } finally {
-    // A demo that failed shows why, and leaves nothing either.
+    // Clean up after a failure without masking the original error.
     if (!over) {
       await host.weft(["down", "--purge", "-f", "--netns", stage.host, ...folders]).catch(() => {});
       await host.weft(["lab", "down"]).catch(() => {});
@@ -154,7 +154,7 @@ async function playAll(): Promise<void> {
   say(`Nothing is left. The demo took ${((performance.now() - start) / 1000).toFixed(1)} s.`);
 }
 
-/** Unlike the other scenes, this one leaves its lab running. */
+/** Unlike the other demos, this one leaves its lab running. */
 async function playMap(): Promise<void> {
   const host = new Shell("/proc/self/ns/net", "host ");
   await openLabShop(host);

@@ -1,22 +1,22 @@
-// libnetwork's own first example, on weft: a network, an endpoint, a sandbox, and a join.
-// Run as root, with a folder for weft's records: node dist/examples/first-sandbox.js /var/lib/weft-example
+// libnetwork's introductory example, ported to weft: join an endpoint on a new network to a sandbox.
+// Run as root, passing a state directory: node dist/examples/first-sandbox.js /var/lib/weft-example
 import { Controller } from "../src/index.ts";
 
 const dir = process.argv[2] ?? "/var/lib/weft-example";
 
-// One controller for the host; it keeps its records in `dir` and needs no daemon.
+// Open one controller per host. It stores its state in `dir` and doesn't need the daemon.
 const controller = await Controller.open({ root: dir, drivers: { bridge: {} } });
 
-// A network, by the driver's name and its own. A free subnet is chosen for it.
+// Create a network with the bridge driver. A free subnet is allocated automatically.
 const network = await controller.createNetwork("bridge", "network1");
 
-// An endpoint has its addresses from now on, and no interface yet.
+// Creating an endpoint allocates its addresses. It has no interface until it joins a sandbox.
 const endpoint = await network.createEndpoint("Endpoint1");
 
-// A sandbox: the network namespace and the files of a container.
+// A sandbox holds a container's network namespace and files such as /etc/hosts.
 const sandbox = await controller.createSandbox("container1", { hostname: "test", domainName: "example.org" });
 
-// The sandbox gets the endpoint's interface, its addresses, the way out, and names.
+// Joining sets up the interface, addresses, default route and DNS in the sandbox.
 await endpoint.join(sandbox);
 
 const info = await endpoint.info();
@@ -24,5 +24,5 @@ console.log(
   `Joined endpoint ${endpoint.name} (${info.macAddress}) to sandbox ${sandbox.containerId} (${sandbox.key})`,
 );
 
-// Everything would stay without this, also after this program has ended.
+// Clean up. Otherwise everything persists after this process exits.
 await controller.purge();

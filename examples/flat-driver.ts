@@ -1,7 +1,7 @@
-// A network driver for a whole cluster: one flat Ethernet segment by VXLAN, without a gateway. Unlike weft's overlay, it keeps no
-// stranger out of its tunnel. Name this file in the daemon's configuration on each node:
-//   { "weft-drivers": ["/path/to/dist/examples/flat-driver.js"] }
-//   weft network create -d flat plain
+// An example cluster-wide network driver: a flat VXLAN Ethernet segment with no gateway. Unlike weft's
+// overlay, it accepts tunnel traffic from any host. Add it to the daemon config on every node:
+//  { "weft-drivers": ["/path/to/dist/examples/flat-driver.js"] }
+//  weft network create -d flat plain
 import type {
   AddressingNeeds,
   ClusterHost,
@@ -19,16 +19,16 @@ import type {
   Wanted,
 } from "../src/index.ts";
 
-/** Linux's own port for VXLAN. weft's overlays have another one. */
+/** The Linux default VXLAN port. weft's overlay networks use a different one. */
 const port = 8472;
-/** What is left of 1500 bytes with the headers of VXLAN and IPv6. */
+/** 1500 bytes minus the VXLAN-over-IPv6 overhead. */
 const mtu = 1430;
 
 const bridgeOf = ({ id }: DriverNetwork) => `fb-${id.slice(0, 12)}`;
 const tunnelOf = ({ id }: DriverNetwork) => `fx-${id.slice(0, 12)}`;
 const wanted = (objects: readonly KernelObject[]): Wanted[] => objects.map((object) => ({ object }));
 
-/** The daemon calls this with its own classes. A program with the library passes `driverKit`. */
+/** Driver factory. The daemon injects its own classes; library users pass `driverKit`. */
 export default function flatDriver({
   NativeDriver,
   hostNetns,
@@ -49,7 +49,7 @@ export default function flatDriver({
     };
     #ownAddress: IpAddress | undefined;
 
-    /** Each host tells the others its endpoints' MAC addresses, and by `floodMac` that it wants the broadcasts. */
+    /** Each host publishes its endpoints' MAC addresses, plus `floodMac` to subscribe to broadcasts. */
     readonly tables: DriverTables = {
       entriesOf: (_network, { macAddress = floodMac }) =>
         [floodMac, macAddress].map((key) => ({ table: "macs", key, value: "" })),
@@ -71,7 +71,7 @@ export default function flatDriver({
       return { skipGateway: [4, 6] };
     }
 
-    /** The leader calls this once for the whole cluster. All nodes then get the VNI as an option. */
+    /** Called once per network, on the leader. Every node then receives the VNI as an option. */
     async allocateNetwork(
       { options }: Pick<DriverNetwork, "options">,
       others: readonly Pick<DriverNetwork, "options">[],
@@ -86,7 +86,7 @@ export default function flatDriver({
       this.#ownAddress = hosts.find(({ isSelf }) => isSelf)?.address;
     }
 
-    /** Each node calls this. Plans may read only records, so the host's address goes into the answer. */
+    /** Called on every node. Returns the local address for storage, since plans may only read records. */
     override async createNetwork(): Promise<NetworkAnswer> {
       return { local: this.#ownAddress };
     }

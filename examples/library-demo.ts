@@ -1,16 +1,16 @@
-// The demo by the library instead of the command line, in a throw-away host: two networks, programs that find each
-// other by name, the way out through NAT, a published port, and a network that stays apart. Run as root, after
-// npm run build: node dist/examples/library-demo.js
+// The demo using the library instead of the CLI. On a throwaway host, it shows DNS service discovery,
+// outbound NAT, a published port and network isolation.
+// Run as root, after npm run build: node dist/examples/library-demo.js
 import { fileURLToPath } from "node:url";
 import { type Container, type ContainerInit, Controller, Launcher, type Network } from "../src/index.ts";
 import { buildStage } from "./demo/stage.ts";
 
 const programs = fileURLToPath(new URL("./demo/", import.meta.url));
 const program = (name: string) => `${programs}${name}.js`;
-/** The folder of the programs. Without it, a container could not see them below /tmp, which is its own. */
+/** Bind-mount the scripts. Containers get a private /tmp, which would hide a checkout there. */
 const mounts = [{ type: "bind", source: programs, target: programs, readOnly: true }] as const;
 
-/** Runs one step and prints what it did and how long it took. */
+/** Runs a step and prints its description and duration. */
 async function step<T>(what: string, work: () => T | Promise<T>): Promise<T> {
   const start = performance.now();
   const result = await work();
@@ -22,7 +22,7 @@ function show(lines: string): void {
   for (const line of lines.trim().split("\n")) console.log(`${" ".repeat(13)}${line}`);
 }
 
-/** Throws when the demo did not show what it is to show. */
+/** Fails the demo unless `condition` holds. */
 function expect(condition: boolean, what: string): void {
   if (!condition) throw new Error(`the demo failed: ${what}`);
 }
@@ -34,7 +34,7 @@ let controller: Controller | undefined;
 
 type Place = ContainerInit["sandbox"];
 
-/** A namespace that is no sandbox of weft's, with no files of its own. */
+/** Wraps a namespace that weft doesn't manage, so that containers can run in it. */
 function elsewhere(name: string, key: string): Place {
   return { key, files: [], info: () => ({ containerId: name, hostname: name, domainName: "" }) };
 }
@@ -45,7 +45,7 @@ async function serve(sandbox: Place, port: string, greeting: string): Promise<vo
   servers.push(server);
   const streams = launcher.attach(server.id);
   await server.start();
-  // Its first line says that it listens.
+  // The server prints its first line once it is listening.
   for await (const _piece of streams.output()) break;
 }
 
@@ -71,7 +71,7 @@ function subnets(network: Network): string {
 
 try {
   const opened = await step("open a controller there", () =>
-    // Nobody there answers for names that are not weft's.
+    // The throwaway host has no upstream DNS server.
     Controller.open({ root: stage.root, hostNetns: stage.host, resolvConf: `${stage.root}/no-resolv.conf` }),
   );
   controller = opened;

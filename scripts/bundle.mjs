@@ -1,5 +1,5 @@
-// Bundles src/ into dist/bundle, which is what weft is installed and published as: few files load much sooner than
-// many. Threads and child processes are programs of their own, beside the files that start them.
+// Bundles src/ into dist/bundle, the published form of weft, because a few large files load much faster than
+// many small ones. Workers and child processes get separate bundles in the same directory.
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { build } from "esbuild";
@@ -7,12 +7,12 @@ import { build } from "esbuild";
 const outdir = "dist/bundle";
 rmSync(outdir, { recursive: true, force: true });
 
-/** The library's entrances (package.json's "exports"). */
+/** Library entry points ("exports" in package.json). */
 const entrances = {
   index: "src/index.ts",
   client: "src/api/client/index.ts",
 };
-/** Threads and child processes, by the names that `new URL("./NAME.js", import.meta.url)` gives them. */
+/** Workers and child processes, keyed by the NAME in `new URL("./NAME.js", import.meta.url)`. */
 const programs = {
   "check-program": "src/store/check-program.ts",
   "dns-worker": "src/dns/dns-worker.ts",
@@ -26,8 +26,8 @@ const settings = {
   platform: "node",
   target: "node20",
   sourcemap: true,
-  // Packages with files of their own beside their code: native modules, and pino's threads. They are the package's
-  // "dependencies", with zod, whose types the client's types use. All others are bundled, so users do not install them.
+  // These packages load extra files at runtime (native modules, pino's workers). They make up "dependencies",
+  // along with zod, which the client's types refer to. Everything else is bundled.
   external: ["koffi", "lmdb", "pino", "prom-client"],
   logLevel: "warning",
   metafile: true,
@@ -35,13 +35,13 @@ const settings = {
 const modules = {
   ...settings,
   format: "esm",
-  // CommonJS packages in the bundle call `require`, which an ES module has to make for itself.
+  // Bundled CommonJS packages call `require`, which ES modules don't provide.
   banner: {
     js: 'import { createRequire as requireOf } from "node:module"; const require = requireOf(import.meta.url);',
   },
 };
 
-/** Leaves what is loaded by `import()` out of a file. Adds its source to `parts`, by the name of its bundled file. */
+/** Marks dynamic imports as external and records their sources in `parts`, keyed by output name. */
 const separate = (parts) => ({
   name: "separate-parts",
   setup({ onResolve }) {
@@ -54,7 +54,7 @@ const separate = (parts) => ({
     });
   },
 });
-/** Writes the version into the command. Node needs 5 ms to find the package's own package.json. */
+/** Inlines the version into the CLI, saving the 5 ms that Node takes to locate package.json. */
 const fixedVersion = {
   name: "fixed-version",
   setup({ onLoad }) {
@@ -64,7 +64,7 @@ const fixedVersion = {
     }));
   },
 };
-// Node starts CommonJS files 30 ms sooner than ES modules.
+// Node starts CommonJS files 30 ms faster than ES modules.
 const commonjs = {
   ...settings,
   format: "cjs",
@@ -74,18 +74,18 @@ const commonjs = {
   define: { "import.meta.url": "__filename" }, // enough for createRequire
 };
 await build({ ...commonjs, entryPoints: { main: "src/cli/main.ts" } });
-/** What the command loads only when it needs it. */
+/** Modules that the CLI loads lazily. */
 const parts = {};
-// The command is one file, and the plugins of container engines another one.
+// One bundle for the CLI and one for the container engine plugins.
 const command = await build({
   ...commonjs,
   entryPoints: { program: "src/cli/program.ts", plugins: "src/cli/plugins.ts" },
   plugins: [separate(parts), fixedVersion],
 });
-// See src/cli/code-cache.ts. Both names have the same length, so the source map stays true.
+// See src/cli/code-cache.ts. The replacement has the same length, so source maps stay valid.
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
-// The client's parts share no files with the daemon's, because these load the native modules, which a client may lack.
+// Build client and daemon chunks separately: the daemon loads native modules a client may not have.
 const isClients = ([, source]) => ["src/cli", "src/ui"].some((folder) => source.startsWith(resolve(folder)));
 const buildParts = (isWanted) =>
   build({
@@ -94,11 +94,11 @@ const buildParts = (isWanted) =>
     splitting: true,
   });
 const builtParts = [await buildParts(isClients), await buildParts((part) => !isClients(part))];
-// Programs do not share files with the library or each other: a shared file also has code that only the others use.
+// No code splitting for workers and child processes: shared chunks would make them load unused code.
 await build({ ...modules, entryPoints: programs });
 await build({ ...modules, entryPoints: entrances, splitting: true });
 
-// The page of `weft ui`. It takes a few pure functions from src/core, and esbuild drops the files that need Node.
+// The `weft ui` page. It imports a few pure functions from src/core; esbuild drops the Node-only files.
 const page = await build({
   ...settings,
   entryPoints: ["tsx", "css", "html", "svg"].map((extension) => `src/ui/page/page.${extension}`),
@@ -111,7 +111,7 @@ const page = await build({
   sourcemap: false,
 });
 
-// The licenses of the bundled packages ask for a copy of their text.
+// The licenses of the bundled packages require us to ship their text.
 const packages = new Set(
   [command, page, ...builtParts]
     .flatMap(({ metafile }) => Object.keys(metafile.inputs))

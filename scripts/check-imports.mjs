@@ -1,10 +1,10 @@
-// Checks that an import stays in its folder or goes down the list of folders, and that it enters another folder by an
-// index.ts, and that its own folder's index.ts allows it. Prints what breaks this, and import cycles, and exits 1 then.
+// Enforces layering: an import across directories must target a lower layer, go through an index.ts, and be
+// allowed by the importer's index.ts. Exits 1 on any violation or import cycle.
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join, normalize, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** Highest first. */
+/** Layers, highest first. */
 const order = [
   "cli",
   "ui",
@@ -84,13 +84,13 @@ function check(from, target) {
     );
 }
 
-/** Returns the folders that the head of a folder's index.ts names. Nothing imports cli, so its head is in main.ts. */
+/** Returns the allowed imports from a directory's index.ts header (main.ts for cli, which has no index). */
 function mayImport(folder) {
   const text = readFileSync(join(root, folder, folder === "cli" ? "main.ts" : "index.ts"), "utf8");
   return /^\/\/ .+\n\/\/ Start with .+\n\/\/ May import: (.+)\.$/m.exec(text)?.[1].split(", ") ?? [];
 }
 
-/** Strongly connected files, each once (Tarjan's way would find the same; the graph is small). */
+/** Finds import cycles by depth-first search. The graph is too small to need Tarjan's algorithm. */
 function cycles() {
   const found = [];
   const done = new Set();

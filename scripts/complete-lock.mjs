@@ -1,5 +1,5 @@
-// Adds to package-lock.json the platform packages that npm left out because its registry has none for
-// other systems than ours; npm ci refuses a lock without them. Run it after changing a dependency.
+// Adds the platform-specific packages that npm omits from package-lock.json when the registry only serves our
+// own platform. `npm ci` rejects a lockfile without them. Run after changing dependencies.
 import { readFileSync, writeFileSync } from "node:fs";
 
 const file = "package-lock.json";
@@ -12,7 +12,7 @@ for (const { dev, optionalDependencies = {} } of Object.values(packages)) {
   }
 }
 
-/** Its name ends in system, processor and perhaps C library: `cli-linux-x64-musl`. */
+/** Derives a lockfile entry from the name's OS, CPU and optional libc suffix: `cli-linux-x64-musl`. */
 function platformPackage(name, range, dev) {
   const found = /(android|darwin|freebsd|linux|openbsd|win32)-([a-z0-9]+)(?:-(musl|glibc))?$/.exec(name);
   if (found === null) throw new Error(`${name} is missing in ${file}, and its name tells no platform`);

@@ -1,16 +1,16 @@
-// Installs from Debian the programs that weft is compared with, and does nothing when they are there:
-//   node scripts/install-test-tools.mjs run     what weft needs to run containers, and what the demo needs
-//   node scripts/install-test-tools.mjs         and what `npm test` needs
-//   node scripts/install-test-tools.mjs full    and what `npm run test:full` needs
-//   node scripts/install-test-tools.mjs bench   and what the benches need
-// No service is started or enabled by it: the tests start what they need in namespaces of their own.
+// Installs any missing Debian packages needed for development. Each set includes the previous ones:
+//  node scripts/install-test-tools.mjs run     for running containers and the demo
+//  node scripts/install-test-tools.mjs         for `npm test`
+//  node scripts/install-test-tools.mjs full    for `npm run test:full`
+//  node scripts/install-test-tools.mjs bench   for the benchmarks
+// No services are started or enabled. Tests start their own in separate namespaces.
 import { spawnSync } from "node:child_process";
 import { accessSync, constants, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 
-/** Sets of programs, each with the Debian package that has it. */
+/** For each set, maps binary names to the Debian packages that provide them. */
 const sets = JSON.parse(readFileSync(new URL("../test/debian-packages.json", import.meta.url), "utf8"));
-/** What the packages of these programs would start now, and at every boot of a machine with systemd. */
+/** The systemd units that these packages would start on install and at every boot. */
 const services = {
   dockerd: ["docker.service", "docker.socket"],
   containerd: ["containerd.service"],
@@ -20,9 +20,9 @@ const services = {
   serf: ["serf.service"],
   podman: ["podman.service", "podman.socket", "podman-auto-update.timer", "podman-restart.service"],
 };
-/** Asked by the install before it starts a service (Debian Policy 9.3.3.1); 101 says no. */
+/** Consulted before an install starts a service (Debian Policy 9.3.3.1). Exit code 101 denies it. */
 const policyFile = "/usr/sbin/policy-rc.d";
-/** Somebody else may be installing something just now: apt-get waits for that, up to 300 seconds. */
+/** Wait up to 300 seconds for the dpkg lock, in case another install is running. */
 const patience = ["-o", "DPkg::Lock::Timeout=300"];
 
 const folders = [
@@ -63,10 +63,10 @@ if (missing.length > 0) {
   if (enabled.length > 0 && isThere("systemctl")) run(["systemctl", "--quiet", "disable", ...enabled]);
 }
 
-/** A policy that the machine has already is its owner's, and stays as it is. */
+/** Runs `work` with service startup disabled. An existing policy-rc.d is left untouched. */
 function withoutServices(work) {
   const ours = !existsSync(policyFile);
-  // apt-get hears an interrupt too, and ends; what we wrote must go after that.
+  // apt-get receives the signal too and exits. Stay alive so that we can remove the policy file.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {});
   if (ours) writeFileSync(policyFile, "#!/bin/sh\nexit 101\n", { mode: 0o755 });
   try {

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 
-/** Writes docs/internals/NAME.md. With --check, it compares the file instead, and fails with the first line that differs. */
+/** Writes docs/internals/NAME.md. With --check, fails on the first line that differs instead. */
 export function writeLivePage(name, text) {
   const file = new URL(`../docs/internals/${name}.md`, import.meta.url);
   if (!process.argv.includes("--check")) return writeFileSync(file, text);

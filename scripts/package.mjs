@@ -1,14 +1,14 @@
-// Packages weft with Node inside, so that a host needs neither Node nor npm:
-//   npm run package                          makes dist/package/weft_VERSION_ARCH.deb, its files as a .tar.xz,
-//                                            a list of its contents' licences, and SHA256SUMS
-//   npm run package -- amd64                 for one architecture
-//   npm run package -- --node FILE arm64     with this program, from a release of Node's makers, as Node
-//   npm run package -- --fast                without compression and without the .tar.xz, for tests
-//   npm run package -- --pin-node            pins the newest build of Node in scripts/package/node.json
+// Builds packages that bundle Node.js, so hosts need neither Node nor npm:
+//  npm run package                          build dist/package/weft_VERSION_ARCH.deb, a matching .tar.xz,
+//                                           a license list and SHA256SUMS
+//  npm run package -- amd64                 build for one architecture
+//  npm run package -- --node FILE arm64     bundle this binary from an official Node.js release
+//  npm run package -- --fast                skip compression and the .tar.xz, for tests
+//  npm run package -- --pin-node            pin the latest Node build in scripts/package/node.json
 //
-// Node comes from conda-forge, whose build runs on every host with glibc 2.28 or later. Debian 12's Node is too old for
-// weft, and the npm packages that contain Node are not published by its makers. A package for an architecture without a
-// pinned Node depends on the distribution's Node.
+// Node comes from conda-forge, whose build runs on glibc 2.28 or later. Debian 12's Node is too old, and the
+// npm packages that ship Node are unofficial. If no Node is pinned for an architecture, its package depends
+// on the distribution's Node instead.
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import {
@@ -28,15 +28,15 @@ import {
 import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 
-/** Debian's names of the architectures, with those of npm and of conda. */
+/** Maps Debian architecture names to their npm and conda equivalents. */
 const architectures = {
   amd64: { cpu: "x64", platform: "linux-64" },
   arm64: { cpu: "arm64", platform: "linux-aarch64" },
 };
-/** A line of Node with long-term support. */
+/** An LTS release line. */
 const nodeLine = "nodejs=26";
 const pinsFile = "scripts/package/node.json";
-/** The program's folder on a host. */
+/** Install directory, relative to the filesystem root. */
 const home = "usr/lib/weft";
 
 const { values: options, positionals } = parseArgs({
@@ -80,14 +80,14 @@ function makePackage(architecture) {
   console.error(`${architecture}: writing ${deb}`);
   run("dpkg-deb", ["--root-owner-group", options.fast ? "-Znone" : "-Zxz", "--build", root, deb]);
   if (!options.fast) {
-    // A .deb is an ar archive. One of its members has the files, below `/`.
+    // A .deb is an ar archive whose data.tar.xz member holds the files, relative to `/`.
     const archive = openSync(join(options.output, `weft-${version}-linux-${architecture}.tar.xz`), "w");
     run("ar", ["p", deb, "data.tar.xz"], archive);
     closeSync(archive);
   }
 }
 
-/** Adds the user's Node, or the pinned builds of Node and of its libraries. Returns a line with the licence of each. */
+/** Adds the `--node` binary, or the pinned Node and its libraries. Returns one license line each. */
 function addNode(platform, pins, target) {
   if (options.node !== undefined) {
     copy(options.node, join(target, "bin/node"));
@@ -112,7 +112,7 @@ function addNode(platform, pins, target) {
   return packages.map(({ name, version, license }) => `${name} ${version}, license: ${license}`);
 }
 
-/** Returns a line with the licence of weft, of each package in its bundle, and of each package beside it. */
+/** Returns one license line each for weft, its bundled packages and its external dependencies. */
 function npmLicenses(root) {
   const folder = join(root, home);
   const bundled = readFileSync(join(folder, "dist/bundle/licenses.txt"), "utf8").match(
@@ -125,7 +125,7 @@ function npmLicenses(root) {
   return new Set([...bundled, ...beside]);
 }
 
-/** Writes the checksums of all packages and lists in the output folder, for `sha256sum --check`. */
+/** Writes SHA256SUMS for the artifacts in the output directory, for `sha256sum --check`. */
 function writeChecksums() {
   const lineOf = (file) => {
     const sum = createHash("sha256").update(readFileSync(join(options.output, file)));
@@ -150,7 +150,7 @@ function pinNode() {
   writeFileSync(pinsFile, `${JSON.stringify(pins, undefined, 2)}\n`);
 }
 
-/** Replaces a folder by an installation of conda-forge's packages. Returns what was installed. */
+/** Recreates `folder` as a conda-forge environment. Returns the installed packages. */
 function installFromConda(platform, specs, folder) {
   rmSync(folder, { recursive: true, force: true });
   if (spawnSync("micromamba", ["--version"]).error !== undefined) {
@@ -175,14 +175,14 @@ function installFromConda(platform, specs, folder) {
     }));
 }
 
-/** The build has written code caches for this machine's Node. Only the package's own Node can write those that it will use. */
+/** Regenerates the V8 code caches with the bundled Node, which can't use those from another build. */
 function replaceCodeCaches(folder) {
   const bundle = join(folder, "dist/bundle");
   for (const name of readdirSync(bundle)) if (name.endsWith(".cache")) rmSync(join(bundle, name));
   run(join(folder, "node/bin/node"), ["scripts/write-code-caches.mjs", bundle]);
 }
 
-/** Adds the bundle, and the packages that are not in it. */
+/** Adds the bundle and its external dependencies. */
 function addProgram(root, cpu) {
   const folder = join(root, home);
   copy("dist/bundle", join(folder, "dist/bundle"));
@@ -198,7 +198,7 @@ function addProgram(root, cpu) {
     "--prefer-offline",
     ...target,
   ]);
-  // The bundle contains zod. Only the types of the npm package need it.
+  // zod is already bundled. Only the npm package's type declarations need a separate copy.
   for (const file of ["package-lock.json", "node_modules/zod"])
     rmSync(join(folder, file), { recursive: true });
 
@@ -210,7 +210,7 @@ function addProgram(root, cpu) {
   mkdirSync(join(root, "usr/bin"), { recursive: true });
   symlinkSync("../lib/weft/dist/bundle/main.cjs", join(root, "usr/bin/weft"));
   copy("scripts/package/weft-cni", join(root, "usr/lib/cni/weft-cni"));
-  copy("scripts/package/weft-netavark", join(root, "usr/lib/netavark/weft")); // the name is the driver's
+  copy("scripts/package/weft-netavark", join(root, "usr/lib/netavark/weft")); // named after the driver
 }
 
 function addTexts(root) {
@@ -218,7 +218,7 @@ function addTexts(root) {
   for (const unit of ["weft.service", "weft-docker.socket"])
     copy(`systemd/${unit}`, join(root, "usr/lib/systemd/system", unit));
   copy("scripts/package/default", join(root, "etc/default/weft"));
-  // As in the repository, so that the pages' links work.
+  // Keep the repository layout so that relative links in the docs work.
   for (const file of [
     "docs",
     "examples/shop",
@@ -246,7 +246,7 @@ function addTexts(root) {
   write(join(share, "man/man1/weft.1"), manual());
 }
 
-/** The manual page: the help of every command, as docs/reference/cli.md has it. */
+/** Builds the man page from the command help in docs/reference/cli.md. */
 function manual() {
   const helps = readFileSync("docs/reference/cli.md", "utf8").matchAll(
     /^### (weft [^\n]+)\n\n```text\n(.*?)```$/gms,
@@ -285,8 +285,8 @@ function addControl(root, architecture) {
 }
 
 /**
- * Lets only root write, lets everybody read, and clears the special bits. Copies keep the modes of their sources, and new folders
- * inherit the set-gid bit, so the modes would otherwise depend on the machine that builds.
+ * Normalizes modes to 0755 or 0644. Copied files keep their source modes and new directories inherit the
+ * setgid bit, so the result would otherwise depend on the build machine.
  */
 function setModes(path) {
   const stats = lstatSync(path);

@@ -1,16 +1,16 @@
 // Runs the compiled tests:
-//   npm test                  the tests that take a few minutes together, and the share of lines that they run in each folder
-//   npm run test:full         all tests
-//   npm run test:full -- --group cluster,host   these groups of test/ci-groups.ts
-//   npm test -- dns ipam      the test files that have one of these words in their path: test/dns/... and test/ipam/...
-//   npm test -- --update scenarios   writes the scenario files anew; read the difference in review
-//   npm run test:vm           in a guest with Debian's kernel: the files that say what they need of a kernel
-//   npm run test:vm -- dns    in the guest: these files
-//   npm run test:vm -- --all  in the guest: all files that have to do with a kernel; with words, these of them
-//   --limit MINUTES           how long the guest may take
-// Files called NAME.full.test.ts take long, or need large packages from Debian: `npm test` leaves them to `test:full`.
-// A file may say which features of the kernel it needs (test/needs-kernel.ts). Where this machine's kernel lacks one,
-// `test:full` runs the file in the guest. It fails if the guest lacks the feature too, so no file is left out.
+//  npm test                  the quick suite (a few minutes), with line coverage per directory
+//  npm run test:full         all tests
+//  npm run test:full -- --group cluster,host   only these groups from test/ci-groups.ts
+//  npm test -- dns ipam      only files whose path contains one of these strings
+//  npm test -- --update scenarios   regenerate the scenario files; review the diff
+//  npm run test:vm           files that declare kernel requirements, in a VM with Debian's kernel
+//  npm run test:vm -- dns    matching files, in the VM
+//  npm run test:vm -- --all  all files that touch the kernel, in the VM; accepts path filters too
+//  --limit MINUTES           timeout for the VM
+// NAME.full.test.ts files are slow or need large Debian packages, so `npm test` skips them by default.
+// A file can declare the kernel features it needs (test/needs-kernel.ts). If the host is missing one,
+// `test:full` runs that file in the VM. If the VM is missing it too, the file fails rather than skips.
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
@@ -31,14 +31,14 @@ import {
 } from "../dist/test/vm/index.js";
 
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
-/** How many files run at a time. The tests measure nothing, and most wait for the kernel. The long ones run whole clusters. */
+/** Files to run in parallel. Most tests just wait on the kernel; the long ones run whole clusters. */
 const together = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
 const batchSize = 16;
-/** Finds hooks for a whole file, an await before its tests, mocks, and other uses of the process. */
+/** Matches files that need their own process: top-level hooks or await, mocks, or process state. */
 const usesProcess =
   /^(before|after)|^\S.*\bawait\b|\bmock\b|\bprocess\.|child_process|worker_threads|node:v8|openFdCount/m;
-/** The guest's processors are emulated: what takes a minute here takes many there. */
+/** VM timeouts. Its CPUs are emulated, so tests run many times slower than on the host. */
 const limitMinutes = { chosen: 45, all: 360 };
 
 const { values: options, positionals: words } = asked();
@@ -70,7 +70,7 @@ function asked() {
   }
 }
 
-/** What stands at the beginning of this file. */
+/** Prints this file's header comment as the help text. */
 function help() {
   const lines = readFileSync(new URL(import.meta.url), "utf8").split("\n");
   const text = lines.slice(
@@ -109,7 +109,7 @@ function chosenFiles() {
   return { host: [], guest };
 }
 
-/** The files that `npm test` runs: no guest, and none of the long ones. */
+/** Selects the files for `npm test`, excluding full tests and those that need the VM. */
 function quick(files) {
   const short = files.filter(({ source }) => !source.endsWith(".full.test.ts"));
   return divide(short, missingFeatures(short)).host;
@@ -129,14 +129,14 @@ function guestFiles(files) {
   return words.length > 0 ? files : files.filter(({ needs }) => needs.length > 0);
 }
 
-/** What this machine's kernel lacks of what the files need. */
+/** Returns the kernel features that the files require and the host doesn't have. */
 function missingFeatures(files) {
   const needed = new Set(files.flatMap(({ needs }) => needs));
   const features = needed.size === 0 ? [] : unmetNeeds(needNames.filter((name) => needed.has(name)));
   return new Set(features.map(({ name }) => name));
 }
 
-/** Fails also if a folder has too few lines that have run. dist/coverage.json says which lines of the compiled files have not. */
+/** Also fails if a directory's coverage is too low. dist/coverage.json lists uncovered compiled lines. */
 function runWithCoverage(files) {
   const records = resolve("dist/coverage");
   rmSync(records, { recursive: true, force: true });
@@ -153,8 +153,8 @@ function runWithCoverage(files) {
 }
 
 /**
- * Lets files share a process if they need nothing of it. Node 20 takes more than a second to load weft's modules, and most files
- * take less to run.
+ * Batches files that can safely share a process. Node 20 takes over a second to load weft's modules, which is
+ * longer than most files take to run.
  */
 function inBatches(files) {
   const sharing = files.filter(({ source }) => !usesProcess.test(readFileSync(source, "utf8")));
@@ -170,7 +170,7 @@ function inBatches(files) {
 }
 
 function runHere(files, nodeOptions = [], variables = {}) {
-  // With NODE_EXTRA_CA_CERTS, Node reads hundreds of certificates at each start. Tests start it thousands of times.
+  // NODE_EXTRA_CA_CERTS makes Node load hundreds of certificates on each of our thousands of spawns.
   const { NODE_EXTRA_CA_CERTS, ...env } = { ...process.env, ...variables };
   if (NODE_EXTRA_CA_CERTS !== undefined) env.WEFT_EXTRA_CA_CERTS = NODE_EXTRA_CA_CERTS; // see test/npm-environment.ts
   if (options.update) env.WEFT_UPDATE_SCENARIOS = "1";
@@ -186,7 +186,10 @@ function runHere(files, nodeOptions = [], variables = {}) {
   return status;
 }
 
-/** On emulated processors, the daemons of a cluster would miss their time limits. So each such file gets a guest whose clock waits for them. */
+/**
+ * Cluster daemons would time out on emulated CPUs, so each cluster test file gets its own VM with an
+ * instruction-counting clock.
+ */
 async function runInGuests(files) {
   const clusters = files.filter(
     ({ source }) =>
@@ -234,11 +237,14 @@ async function runThere(files, { countsInstructions }) {
       output: (chunk) => process.stdout.write(chunk),
     });
   } finally {
-    for (const signal of signals) process.off(signal, abort); // an interrupt ends the tests that follow here, too
+    for (const signal of signals) process.off(signal, abort); // let signals stop the remaining tests
   }
 }
 
-/** What tests are told by the environment, such as WEFT_CRASH_SEED; not to write what would not outlive the guest. */
+/**
+ * Returns the WEFT_* variables for the VM, such as WEFT_CRASH_SEED. Omits the scenario update flag, because
+ * files written in the VM are discarded.
+ */
 function settings() {
   const { WEFT_UPDATE_SCENARIOS: _, ...others } = process.env;
   return Object.fromEntries(Object.entries(others).filter(([name]) => name.startsWith("WEFT_")));

@@ -1,6 +1,6 @@
-// Writes the second half of docs/reference/cli.md, the help of every command, from the commands themselves:
-//   node scripts/write-cli-docs.mjs           after a build
-//   node scripts/write-cli-docs.mjs --check   fails when the page is not what would be written
+// Generates the command reference in docs/reference/cli.md from each command's --help output:
+//  node scripts/write-cli-docs.mjs           run after a build
+//  node scripts/write-cli-docs.mjs --check   fail if the page is out of date
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 
@@ -26,7 +26,7 @@ function section(path) {
   return `### weft ${path.join(" ")}\n\n\`\`\`text\n${usage}\n\n${help.trimEnd()}\n\`\`\`\n`;
 }
 
-/** The paths of all commands that do something, in the order of the helps. */
+/** Returns the paths of all leaf commands under `path`, in help order. */
 function commandsBelow(path) {
   if (path[0] === "container") return [path]; // its subcommands repeat the top-level commands
   const names = [...helpOf(path).matchAll(/^ {2}([a-z][a-z-]*)(?:\|[a-z]+)?(?= {2,}| [<[])/gm)].map(
@@ -37,7 +37,7 @@ function commandsBelow(path) {
   return path.length > 0 && below.length === 0 ? [path] : below.flatMap(commandsBelow);
 }
 
-/** Each help is needed several times, and costs a start of the program. */
+/** Memoized, because each help text is needed several times and requires spawning the CLI. */
 function helpOf(path) {
   const key = path.join(" ");
   if (!helps.has(key)) helps.set(key, askForHelp(path));

@@ -1,5 +1,5 @@
-// Writes src/api/client/weft-client.ts from the daemon's routes, or with --check tells whether it is up to date.
-// The client cannot read the routes when it runs: they need zod and hono, which would slow the start of every command.
+// Generates src/api/client/weft-client.ts from the daemon's routes; --check verifies it instead. The client
+// can't import the routes at runtime, because loading zod and hono would slow CLI startup.
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
@@ -48,7 +48,7 @@ function methodOf(route) {
     readonly ${route.operation} = (${declarations}): ${type} => this.${reader}(${call.join(", ")});`;
 }
 
-/** Returns the parameters of a route's method. Each has its declaration, and the field that passes it to BaseClient. */
+/** Returns a route method's parameters, each as a declaration and the field passed to BaseClient. */
 function parametersOf({ path, body, query }) {
   const parameters = [];
   const name = /\{(\w+)\}/.exec(path)?.[1];
@@ -72,7 +72,7 @@ function queryDeclaration({ shape }) {
   return `query${isOptional ? "?" : ""}: { ${fields.join(" ")} }`;
 }
 
-/** Returns the type that a caller gives for a parameter of the query. The schema's own input is always a text. */
+/** Returns the caller-facing type of a query parameter. The schema's input type is always a string. */
 function queryType(schema) {
   if (schema === FiltersText) return "api.Filters";
   if (schema === Tail) return 'number | "all"';
@@ -83,7 +83,7 @@ function queryType(schema) {
   throw new Error(`the client has no type for a query parameter of type ${type}: add it to queryType`);
 }
 
-/** Returns the method of BaseClient that reads an answer of this form, and the type of its result. */
+/** Returns the BaseClient method that reads this kind of response, and its return type. */
 function resultOf(answer) {
   switch (answer.kind) {
     case "json":

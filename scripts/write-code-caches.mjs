@@ -1,6 +1,6 @@
-// Writes the code caches of the command's bundles, for the Node that runs this script; see src/cli/code-cache.ts:
-//   node scripts/write-code-caches.mjs FOLDER
-// V8 compiles a function at its first call, so each bundle first runs a command against a server that stands for the daemon.
+// Writes V8 code caches for the CLI bundles, valid for the current Node. See src/cli/code-cache.ts.
+//  node scripts/write-code-caches.mjs DIR
+// V8 compiles functions lazily, so each bundle is first warmed up against a stub daemon.
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -9,7 +9,7 @@ import { join, resolve } from "node:path";
 import { PassThrough, Readable } from "node:stream";
 import { cacheOf, loadBundle } from "../dist/src/cli/code-cache.js";
 
-/** A command of each bundle. It returns its exit status. */
+/** A warm-up command for each bundle. Each returns its exit code. */
 const commands = {
   "program.cjs": ({ runCli }, environment) => runCli(["ps"], environment),
   "plugins.cjs": ({ runPlugin }, environment) => runPlugin(["cni"], environment),

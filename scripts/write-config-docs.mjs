@@ -1,5 +1,5 @@
-// Writes docs/reference/config.schema.json and the table of keys in docs/guides/daemon.md from the schema that checks the daemon's
-// configuration, and docs/reference/policy.schema.json, after a build; with --check tells whether they are up to date.
+// Generates config.schema.json and policy.schema.json in docs/reference, and the config table in
+// docs/guides/daemon.md, from the zod schemas. Run after a build. --check verifies them instead.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { z } from "zod";
 import { DaemonConfig } from "../dist/src/daemon/config.js";
@@ -26,7 +26,7 @@ const policyFile = {
   title: "weft's network policies",
   ...z.toJSONSchema(z.union([Policy, z.array(Policy)]), { io: "input" }),
 };
-// The command reads each value of a label as it is written, also a number.
+// The CLI reads label values verbatim, so numbers and booleans are valid too.
 for (const name of ["PolicySelector", "PolicyPeer"])
   policyFile.$defs[name].properties.labels.additionalProperties.type = ["string", "number", "boolean"];
 hold(
@@ -43,7 +43,7 @@ function hold(file, text) {
   }
 }
 
-/** What a value looks like, for people. */
+/** Returns a human-readable description of a schema's type. */
 function typeOf({
   const: only,
   enum: words,

@@ -1,4 +1,4 @@
-// Writes docs/reference/errors.md from the catalogue, or with --check tells whether it is up to date.
+// Generates docs/reference/errors.md from the error catalog. --check verifies it instead.
 import { readFileSync, writeFileSync } from "node:fs";
 import { errorCatalogue } from "../dist/src/core/index.js";
 

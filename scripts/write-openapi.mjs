@@ -1,4 +1,4 @@
-// Writes docs/reference/openapi.json from the daemon's routes and schemas, or with --check tells whether it is up to date.
+// Generates docs/reference/openapi.json from the routes and schemas. --check verifies it instead.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { openApi } from "../dist/src/api/index.js";
 

@@ -1,5 +1,5 @@
-// Writes docs/internals/packet-path.md from what a host of its own shows, or with --check tells whether it is up to
-// date. Needs root, nft and conntrack; touches nothing of the machine's own network.
+// Generates docs/internals/packet-path.md from a live throwaway host. --check verifies it instead. Requires
+// root, nft and conntrack. Doesn't touch the machine's real network.
 import { packetPathPage } from "../dist/test/packet-path/page.js";
 import { writeLivePage } from "./live-page.mjs";
 

@@ -1,5 +1,5 @@
-// Writes the TypeScript of every .proto file under src/, beside it, or with --check tells whether it is up to
-// date. Needs protoc (Debian: protobuf-compiler); the generator is @bufbuild/protoc-gen-es.
+// Generates TypeScript next to each .proto file in src/. --check verifies it instead. Requires protoc
+// (Debian: protobuf-compiler) and uses @bufbuild/protoc-gen-es.
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -45,7 +45,7 @@ function generated(proto) {
   }
 }
 
-/** TypeScript's enums are no syntax that can merely be erased: each becomes a constant and a type of its name. */
+/** Rewrites each enum as a const object and a type, because enums aren't erasable syntax. */
 function withoutEnums(text) {
   return text.replace(/^export enum (\w+) \{\n(.*?)^\}$/gms, (_, name, body) => {
     const members = body.replace(/^(\s*\w+) = (-?\d+),$/gm, "$1: $2,");

@@ -1,4 +1,4 @@
-// Writes docs/internals/routing-mesh.md from the tables of a lab, or with --check tells whether it is up to date. Needs root.
+// Generates docs/internals/routing-mesh.md from a live lab. --check verifies it instead. Requires root.
 import { routingMeshPage } from "../dist/test/packet-path/mesh-page.js";
 import { writeLivePage } from "./live-page.mjs";
 

@@ -1,4 +1,4 @@
-// Writes docs/images/map.png: the map of a real lab, as Chromium shows it. Run as root: npm run screenshot
+// Captures docs/images/map.png from a live lab with Chromium. Run as root: npm run screenshot
 import { mkdtempSync, rmdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

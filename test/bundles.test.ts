@@ -4,14 +4,14 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryFolder } from "./fixture-file.ts";
 
-/** Returns the text of a bundled file and of the files that it loads at its start. */
+/** Returns the source of a bundle file and everything it statically imports. */
 function loadedBy(file: string): string {
   const text = readFileSync(join(repositoryFolder(), "dist/bundle", file), "utf8");
   const imported = [...text.matchAll(/^(?:import|\} from|import .* from) "\.\/([^"]+)";$/gm)];
   return [text, ...imported.map(([, name = ""]) => loadedBy(name))].join("\n");
 }
 
-test("the command line, the client and the threads start without zod, which takes long to load", () => {
+test("keeps zod, which is slow to load, out of the CLI, client and worker bundles", () => {
   const commandLine = [
     "program.cjs",
     "plugins.cjs",
@@ -28,7 +28,7 @@ test("the command line, the client and the threads start without zod, which take
   );
 });
 
-test("only ui and graph load the map, which needs no native module", () => {
+test("keeps the map code in the UI bundle, which loads no native modules", () => {
   const files = ["program.cjs", "plugins.cjs", "lab.js", "daemon.js", "ui.js"];
   assert.deepEqual(
     files.filter((file) => loadedBy(file).includes("digraph weft")),

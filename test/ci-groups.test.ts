@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { ciGroups } from "./ci-groups.ts";
 import { repositoryFolder } from "./fixture-file.ts";
 
-test("each file of CI's groups exists, and is in one group", () => {
+test("every file listed in a CI group exists and is listed only once", () => {
   const files = Object.values(ciGroups).flat();
   const missing = files.filter((file) => !existsSync(join(repositoryFolder(), file)));
   assert.deepEqual(missing, []);

@@ -1,9 +1,9 @@
 /**
- * The long tests that CI runs after `npm test`, in groups. All of CI has to take less than 30 minutes on two cores, so a group has
- * the widest tests of its subject. The other long tests run each night, by `npm run test:full`.
+ * Groups of slow tests that CI runs after `npm test`. CI must finish within 30 minutes on two cores, so each
+ * group has only the broadest tests for its area. The rest run nightly with `npm run test:full`.
  */
 export const ciGroups: Readonly<Record<string, readonly string[]>> = {
-  /** Several daemons in a lab. */
+  /** Multi-node tests in a lab. */
   cluster: [
     "test/cluster/database/runtime.full.test.ts",
     "test/cluster/examples.full.test.ts",
@@ -25,7 +25,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/store/etcd-store.full.test.ts",
     "test/ui/page/lab.full.test.ts",
   ],
-  /** The newest Docker and Podman. */
+  /** Integration with the latest Docker and Podman. */
   engines: [
     "test/cluster/docker/forky-services.full.test.ts",
     "test/cluster/docker/forky.full.test.ts",
@@ -35,7 +35,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/daemon/confinement.full.test.ts",
     "test/e2e/other-firewalls.full.test.ts",
   ],
-  /** One host, with real packets and attackers. */
+  /** Single-host end-to-end and security tests. */
   host: [
     "test/e2e/daemon/attacks-files.full.test.ts",
     "test/e2e/daemon/attacks-net-admin.full.test.ts",
@@ -57,7 +57,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/taken-ports.full.test.ts",
     "test/e2e/tunnel-guard.full.test.ts",
   ],
-  /** What a new user gets: the lines of the documentation, the packages, and the map's looks. */
+  /** The new-user experience: documented commands, packages, and the UI's appearance. */
   release: [
     "test/package/deb.full.test.ts",
     "test/package/npm.full.test.ts",
@@ -65,7 +65,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/readme/readme.full.test.ts",
     "test/ui/page/looks.full.test.ts",
   ],
-  /** IPsec, WireGuard, VLANs, ipvlan and AppArmor. These run in a virtual machine if the machine's kernel lacks a feature. */
+  /** IPsec, WireGuard, VLANs, ipvlan and AppArmor. Run in a VM if the host kernel is missing a feature. */
   kernel: [
     "test/e2e/encrypted-guard.test.ts",
     "test/facts/all-features.test.ts",

@@ -4,14 +4,14 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { repositoryFolder } from "./fixture-file.ts";
 
-test("no docstring sends the reader to itself", () => {
+test("no docstring links to the symbol it documents", () => {
   const folder = join(repositoryFolder(), "src");
   const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((name) =>
     name.endsWith(".ts"),
   );
   const circles = files.flatMap((file) => {
     const text = readFileSync(join(folder, file), "utf8");
-    // A docstring, and the name that it describes.
+    // Matches a docstring and the identifier that follows it.
     const described = text.matchAll(/\/\*\*((?:(?!\*\/).)*)\*\/\s*(?:[a-z]+ )*([\w$]+)/gs);
     return [...described]
       .filter(([, docstring = "", name]) => docstring.includes(`{@link ${name}}`))

@@ -1,4 +1,4 @@
-/** Runs `work`, and returns how often the event loop has turned meanwhile. */
+/** Runs `work` and returns the number of event loop iterations that it took. */
 export async function turnsDuring(work: () => Promise<unknown>): Promise<number> {
   let turns = 0;
   const count = () => {

@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** The repository: tests run from its dist folder, fixtures stay where they are written. */
+/** Returns the repository root. Tests run from dist, but fixtures stay in the source tree. */
 export function repositoryFolder(): string {
   let folder = path.dirname(fileURLToPath(import.meta.url));
   for (;;) {
@@ -17,7 +17,7 @@ export function repositoryFolder(): string {
   }
 }
 
-/** The text of a file below test/fixtures. */
+/** Reads a text file under test/fixtures. */
 export function readFixture(name: string): string {
   return readFileSync(path.join(repositoryFolder(), "test/fixtures", name), "utf8");
 }

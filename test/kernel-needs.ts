@@ -4,16 +4,17 @@ import { featureNames, probeFeatures } from "../src/facts/index.ts";
 import { isKernelError } from "../src/kernel/index.ts";
 import * as sys from "../src/kernel/syscalls.ts";
 
-/** What a test can need of the kernel. weft itself probes neither SCTP nor NFS, because a probe would load their modules on every host. */
+/**
+ * Kernel features that a test can require. weft itself doesn't probe for SCTP or NFS, because that would load
+ * their modules on every host.
+ */
 export const needNames = [...featureNames, "SCTP", "NFS", "br_netfilter", "AppArmor"] as const;
 
-/** One of {@link needNames}. */
 export type Need = (typeof needNames)[number];
 
-/** The protocol number of SCTP. */
 export const IPPROTO_SCTP = 132;
 
-/** Returns the needs that this kernel does not meet, each with its module. */
+/** Returns the required features that this kernel is missing, with their module names. */
 export function unmetNeeds(
   needs: readonly Need[],
 ): readonly { readonly name: Need; readonly module: string }[] {
@@ -29,7 +30,7 @@ export function unmetNeeds(
     ...(needs.includes("AppArmor") && !existsSync("/sys/kernel/security/apparmor")
       ? [{ name: "AppArmor", module: "apparmor" } as const]
       : []),
-    // No test loads this module, because it changes what the machine's own bridges do.
+    // Tests never load br_netfilter, because it would affect the machine's existing bridges.
     ...(needs.includes("br_netfilter") && !existsSync("/proc/sys/net/bridge")
       ? [{ name: "br_netfilter", module: "br_netfilter" } as const]
       : []),

@@ -1,13 +1,13 @@
 import { type Need, unmetNeeds } from "./kernel-needs.ts";
 
 /**
- * Declares which features of the kernel the tests of a file need. Throws, and so fails the file, on a kernel that lacks one.
- * Write the call at the left margin, below the imports, with the names as plain text:
+ * Declares the kernel features that a test file requires, and throws if any is missing. Call it unindented,
+ * below the imports, with string literals:
  *
  *     needsKernel("802.1Q", "ipvlan");
  *
- * scripts/test.mjs reads the call without running the file. If the machine's kernel lacks a feature, the file runs in a
- * guest with Debian's kernel (CONTRIBUTING.md, "Tests that need kernel features").
+ * scripts/test.mjs parses the call without running the file. If the local kernel is missing a feature, the
+ * file runs in a VM with Debian's kernel (CONTRIBUTING.md, "Tests that need kernel features").
  */
 export function needsKernel(...names: readonly Need[]): void {
   const missing = unmetNeeds(names);

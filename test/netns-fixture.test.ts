@@ -6,7 +6,7 @@ import { openNetns } from "../src/kernel/netns.ts";
 import * as sys from "../src/kernel/syscalls.ts";
 import { withNetns } from "./netns-fixture.ts";
 
-test("namespaces come by number or by name, are empty, and are gone afterwards", async () => {
+test("creates empty namespaces by count or by name and removes them afterward", async () => {
   const paths = await withNetns(2, ([a, b]) => {
     assert.notEqual(a.path, b.path);
     assert.match(a.exec("ip", "-o", "link"), /^1: lo: .*\n$/);
@@ -19,7 +19,7 @@ test("namespaces come by number or by name, are empty, and are gone afterwards",
   for (const path of [...paths, named]) assert.equal(existsSync(path), false);
 });
 
-test("they are removed when the work throws, and its error is the one that is seen", async () => {
+test("removes the namespaces and rethrows when the callback throws", async () => {
   let path = "";
   const failing = withNetns(1, ([ns]) => {
     path = ns.path;
@@ -29,12 +29,12 @@ test("they are removed when the work throws, and its error is the one that is se
   assert.equal(existsSync(path), false);
 });
 
-test("a program started in a namespace is killed with it", async () => {
+test("kills processes started in a namespace on teardown", async () => {
   const child = await withNetns(1, ([ns]) => ns.start("sleep", ["1000"]));
   assert.equal(child.signalCode, "SIGKILL");
 });
 
-test("a descriptor that the work leaves open is told", async () => {
+test("reports a leaked file descriptor", async () => {
   let fd = -1;
   const leaking = withNetns(1, ([ns]) => {
     fd = openNetns(ns.path);
@@ -43,7 +43,7 @@ test("a descriptor that the work leaves open is told", async () => {
   sys.close(fd);
 });
 
-test("a process that the work leaves running is told", async () => {
+test("reports a leaked process", async () => {
   let child: ChildProcess | undefined;
   const leaking = withNetns(["host"], ({ host }) => {
     child = host.run(() => spawn("sleep", ["1000"], { stdio: "ignore" }));
@@ -52,7 +52,7 @@ test("a process that the work leaves running is told", async () => {
   child?.kill("SIGKILL");
 });
 
-test("a failing program's words are in the error", async () => {
+test("exec() includes a failed command's stderr in the error", async () => {
   await withNetns(1, ([ns]) => {
     assert.throws(() => ns.exec("ip", "link", "show", "nothing"), /does not exist/);
   });

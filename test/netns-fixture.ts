@@ -25,34 +25,34 @@ import {
 } from "../src/kernel/netns.ts";
 import * as sys from "../src/kernel/syscalls.ts";
 
-/** How long what a test leaves may take to go away by itself: sockets that close on a later turn, dying processes. */
+/** Grace period for closing sockets and exiting processes before they count as leaks. */
 const graceMs = 1500;
 
-/** A network namespace that a test has for itself. */
+/** A network namespace that is private to one test. */
 export interface TestNetns {
   readonly name: string;
-  /** Its bind mount; `nsenter --net=PATH` and weft's own functions take it. */
+  /** The bind mount path, for `nsenter --net=PATH` and weft's namespace functions. */
   readonly path: string;
-  /** Open for as long as the test runs. */
+  /** Stays open until the test ends. */
   readonly fd: number;
-  /** Runs synchronous work with this thread inside the namespace. */
+  /** Runs synchronous `work` with the current thread inside the namespace. */
   run<T>(work: () => T): T;
-  /** A netlink socket of `family` in it, rtnetlink's if none is named; closed when the test ends. */
+  /** Opens a netlink socket (default: rtnetlink) in the namespace. Closed when the test ends. */
   netlink(family?: number): NetlinkSocket;
-  /** Runs a program in it and gives what it printed. Throws with its standard error when it fails. */
+  /** Runs a command in the namespace and returns its stdout. Throws with its stderr on failure. */
   exec(command: string, ...args: readonly string[]): string;
-  /** Starts a program in it; killed when the test ends, if it still runs. */
+  /** Spawns a process in the namespace. It is killed if still running when the test ends. */
   start(command: string, args: readonly string[], options?: SpawnOptions): ChildProcess;
 }
 
-/** `N` namespaces, so that `([host, peer]) =>` needs no checks for undefined. */
+/** A tuple of `N` namespaces, so that `([host, peer]) =>` needs no undefined checks. */
 type NetnsTuple<N extends number, Found extends readonly TestNetns[] = []> = Found["length"] extends N
   ? Found
   : NetnsTuple<N, readonly [...Found, TestNetns]>;
 
 /**
- * Makes namespaces, runs `work` with them and removes them, also when it throws. Fails when `work`
- * leaves a process in one of them, a socket or namespace fd, a mount, or a file. By number or by name:
+ * Creates network namespaces, runs `work`, and removes them even if it throws. Fails if `work` leaks a
+ * process, socket, namespace fd, mount or file. Takes a count or a list of names:
  *
  *     await withNetns(2, async ([host, sandbox]) => host.exec("ip", "link"));
  *     await withNetns(["host", "sandbox"], async ({ host, sandbox }) => host.exec("ip", "link"));
@@ -67,7 +67,7 @@ export async function withNetns<const Names extends readonly string[], T>(
 ): Promise<T>;
 export async function withNetns<T>(
   wanted: number | readonly string[],
-  // The overloads above say what `work` really takes: a tuple of `wanted` or a record of its names.
+  // The overloads above give the real parameter type: a tuple for a count, or a record for names.
   work: (namespaces: never) => T | Promise<T>,
 ): Promise<T> {
   const names = typeof wanted === "number" ? Array.from({ length: wanted }, (_, i) => `ns${i}`) : wanted;
@@ -78,7 +78,7 @@ export async function withNetns<T>(
   try {
     result = await work(given as never); // see the overloads
   } catch (error) {
-    await group.end().catch(() => {}); // what failed first is what the reader needs to see
+    await group.end().catch(() => {}); // don't mask the original error
     throw error;
   }
   await group.end();
@@ -87,10 +87,10 @@ export async function withNetns<T>(
 
 let started = 0;
 const active = new Set<NetnsGroup>();
-/** Descriptors that were open before the first of the groups that run now. */
+/** Leak check baseline: the descriptors that were open before any active group was created. */
 let fdsBefore: ReadonlyMap<string, string> = new Map();
 
-/** The namespaces of one test, below one private mount, with what has to end before they do. */
+/** One test's namespaces under a private mount, plus the processes and sockets to clean up first. */
 class NetnsGroup {
   readonly members: readonly TestNetns[];
   readonly #folder: string;
@@ -101,7 +101,7 @@ class NetnsGroup {
   constructor(names: readonly string[]) {
     if (started === 0) {
       removeLeftovers();
-      inNetnsAt("/proc/thread-self/ns/net", () => {}); // what the thread keeps from its first way out on
+      inNetnsAt("/proc/thread-self/ns/net", () => {}); // caches the home netns fd before the leak baseline
     }
     if (active.size === 0) fdsBefore = openFds();
     this.#folder = path.join(realpathSync(os.tmpdir()), `${folderPrefix}${process.pid}-${started++}`);
@@ -142,25 +142,25 @@ class NetnsGroup {
     };
   }
 
-  /** Takes all of it down and throws when the test left something that is not ours to close. */
+  /** Tears everything down and throws if the test leaked any resources. */
   async end(): Promise<void> {
     const left: string[] = [];
     try {
       await Promise.all([...this.#children].map(killed));
       for (const socket of this.#sockets) socket.close();
-      // The namespaces stay open meanwhile, or their inode numbers could become another's.
+      // Keep the namespaces open during this check, or their inode numbers could be reused.
       left.push(...(await gone(() => processesIn(this.members))));
     } finally {
       this.remove();
     }
     if (existsSync(this.#folder)) left.push(`folder ${this.#folder}`);
     left.push(...mountsBelow(this.#folder));
-    // Tests that run side by side in one process cannot be told apart: the last one is asked.
+    // Concurrent tests share one fd table, so only the last one to finish checks for leaked fds.
     if (active.size === 0) left.push(...(await gone(fdsSince)));
     if (left.length > 0) throw new Error(`the test left behind: ${left.join(", ")}`);
   }
 
-  /** Gives up the namespaces and the folder. Synchronous, so that it can run while the process exits. */
+  /** Removes the namespaces and their directory. Synchronous so that it can run on process exit. */
   remove(): void {
     if (this.#removed) return;
     this.#removed = true;
@@ -179,7 +179,7 @@ process.once("exit", () => {
 
 const folderPrefix = "weft-test-";
 
-/** Removes the folders of test processes that were killed before they could. */
+/** Removes directories left behind by test processes that were killed. */
 function removeLeftovers(): void {
   const parent = realpathSync(os.tmpdir());
   for (const name of readdirSync(parent)) {
@@ -188,7 +188,7 @@ function removeLeftovers(): void {
     try {
       unmountPrivateFolder(path.join(parent, name));
     } catch {
-      // Another test process that started just now was faster.
+      // A concurrent test process removed it first.
     }
   }
 }
@@ -210,8 +210,9 @@ async function killed(child: ChildProcess): Promise<void> {
 }
 
 /**
- * Asks `find` until it finds nothing; gives what it still finds when the grace is over. Only the pauses count. One look can block for
- * longer than the grace while the kernel enlarges the table of descriptors, and no callback can close anything meanwhile.
+ * Polls `find` until it returns nothing or the grace period expires, and returns the last result. Only time
+ * spent sleeping counts: one check can block past the grace period while the kernel grows the fd table, and
+ * no close callbacks can run during that time.
  */
 async function gone(find: () => string[]): Promise<string[]> {
   const pauseMs = 5;
@@ -241,14 +242,14 @@ function mountsBelow(folder: string): string[] {
     .map((p) => `mount ${p}`);
 }
 
-/** Descriptors that tests open and Node does not by itself: sockets, namespaces, files of ours. */
+/** Lists the descriptors that a test could leak: sockets, namespaces and fixture files. */
 function openFds(): Map<string, string> {
   const namespaceDevice = statSync("/proc/self/ns/net").dev;
   const fds = new Map<string, string>();
   for (const fd of readdirSync("/proc/self/fd")) {
     const file = fileOf(Number(fd));
     const target = linkTarget(`/proc/self/fd/${fd}`);
-    // A namespace that was opened by its bind mount is called "/" once that is gone.
+    // Match by device, because a namespace fd's link target becomes "/" once its bind mount is gone.
     if (file?.dev === namespaceDevice) fds.set(fd, `namespace ${file.ino}`);
     else if (target.startsWith("socket:") || target.includes(folderPrefix)) fds.set(fd, target);
   }
@@ -265,7 +266,7 @@ function fileOf(fd: number): Stats | undefined {
   try {
     return fstatSync(fd);
   } catch {
-    return undefined; // the one that read the folder
+    return undefined; // readdir's own fd, now closed
   }
 }
 
@@ -273,7 +274,7 @@ function linkTarget(file: string): string {
   try {
     return readlinkSync(file);
   } catch {
-    return ""; // gone meanwhile
+    return ""; // already gone
   }
 }
 

@@ -1,12 +1,12 @@
 import { isKernelError } from "../src/kernel/index.ts";
 import * as sys from "../src/kernel/syscalls.ts";
 
-/** What systemd opens for a service of Type=notify: a datagram socket, at a path or, with `@`, an abstract name. */
+/** A stand-in for systemd's Type=notify datagram socket. A leading `@` means an abstract name. */
 export class NotifySocket {
   readonly address: string;
   readonly #fd: number;
 
-  /** In the calling thread's network namespace, which abstract names belong to. */
+  /** Binds in the calling thread's network namespace, since abstract names are per namespace. */
   constructor(address: string) {
     this.address = address;
     this.#fd = sys.socket(sys.AF_UNIX, sys.SOCK_DGRAM | sys.SOCK_NONBLOCK, 0);
@@ -17,7 +17,7 @@ export class NotifySocket {
     sys.bind(this.#fd, bytes, address);
   }
 
-  /** The messages that have come since it was asked last. */
+  /** Returns the messages received since the last call. */
   heard(): readonly string[] {
     const messages: string[] = [];
     const buffer = Buffer.alloc(4096);

@@ -1,2 +1,2 @@
-/** The variables for an npm that downloads. scripts/test.mjs hides NODE_EXTRA_CA_CERTS from the tests, but npm may need these CAs. */
+/** Environment for npm downloads. Restores NODE_EXTRA_CA_CERTS, which scripts/test.mjs unsets. */
 export const npmEnvironment = { NODE_EXTRA_CA_CERTS: process.env.WEFT_EXTRA_CA_CERTS, ...process.env };

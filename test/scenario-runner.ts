@@ -1,10 +1,10 @@
-// Runs the scenarios of test/scenarios on the twin and on Linux; both have to give the expected text.
-// A line that begins with `$` is a command. What follows it is what came of it: what a command shows, or
-// `! CODE: words` when it was refused, and then how the tables (kernel, records, held) changed by it,
-// `-` a line that is gone and `+` one that is new. `$ tables` shows all of them. `#` begins a remark.
+// Runs the golden files in test/scenarios as a dry run and on Linux. Both must produce the expected text. A
+// line starting with `$` is a command. It is followed by its output, or `! CODE: message` on error, and then
+// a `-`/`+` diff of the state tables (kernel, records, held). `$ tables` prints the full tables, and `#`
+// starts a comment.
 //
-// To write the files anew, after a build, and read the difference in review:
-//     WEFT_UPDATE_SCENARIOS=1 node --test dist/test/scenarios.test.js
+// To regenerate the files, build, run this command, and review the diff:
+//    WEFT_UPDATE_SCENARIOS=1 node --test dist/test/scenarios.full.test.js
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,10 +17,10 @@ import { WireDriver } from "./cnm/wire-driver.ts";
 import { type World, type WorldOptions, withLinux } from "./cnm/world.ts";
 import { repositoryFolder } from "./fixture-file.ts";
 
-/** True when the files are to be written and not compared. */
+/** Whether to regenerate the golden files instead of comparing against them. */
 export const updating = process.env.WEFT_UPDATE_SCENARIOS === "1";
 
-/** What worlds of scenarios have besides the native drivers. */
+/** Test drivers that scenarios can use in addition to the built-in ones. */
 export const scenarioOptions: WorldOptions = {
   drivers: (_hand, facts) => [new StaticRouteDriver(facts), new WireDriver()],
 };
@@ -29,26 +29,26 @@ function folder(): string {
   return join(repositoryFolder(), "test/scenarios");
 }
 
-/** What of the kernel scenarios need: that of every test, macvlan too, or what Debian's kernel has. */
+/** Scenario groups by kernel requirement: none, macvlan, or the full Debian kernel. */
 export const scenarioNeeds = ["", "macvlan", "full-kernel"] as const;
 
-/** The names of the scenarios that need just that, each with the folder that it is in. */
+/** Lists the scenarios in one group. Each name includes its subdirectory. */
 export function scenarioNames(needs: (typeof scenarioNeeds)[number]): readonly string[] {
   const files = readdirSync(join(folder(), needs)).filter((name) => name.endsWith(".txt"));
   return files.map((name) => join(needs, name.slice(0, -".txt".length))).sort();
 }
 
-/** The text of a scenario, as it is written. */
+/** Reads a scenario's golden file. */
 export function readScenario(name: string): string {
   return readFileSync(join(folder(), `${name}.txt`), "utf8");
 }
 
-/** Puts what came out in the place of what is written. */
+/** Overwrites a scenario's golden file. */
 export function writeScenario(name: string, text: string): void {
   writeFileSync(join(folder(), `${name}.txt`), text);
 }
 
-/** Carries out the commands of a scenario's text and gives the text with what came of them. */
+/** Runs a scenario's commands and returns the transcript with their actual results. */
 export async function playScenario(world: World, text: string): Promise<string> {
   const names = new StableNames();
   const out: string[] = [];
@@ -71,9 +71,9 @@ export async function playScenario(world: World, text: string): Promise<string> 
   return out.join("\n");
 }
 
-/** A test that a scenario comes out as it is written on this machine's kernel. */
+/** Defines a test that runs a scenario on the real kernel and compares it with its golden file. */
 export function comesOutOnLinux(name: string): void {
-  test(`scenario ${name} comes out as written on Linux`, () =>
+  test(`scenario ${name} matches its golden file on Linux`, () =>
     withLinux(async (world) => {
       const text = readScenario(name);
       assert.equal(await playScenario(world, text), text);

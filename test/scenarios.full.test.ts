@@ -13,7 +13,7 @@ import {
 } from "./scenario-runner.ts";
 
 for (const name of scenarioNeeds.flatMap(scenarioNames))
-  test(`scenario ${name} comes out as written on the twin`, () =>
+  test(`scenario ${name} matches its golden file in a dry run`, () =>
     withTwin(async (world) => {
       const text = readScenario(name);
       const played = await playScenario(world, text);

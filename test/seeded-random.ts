@@ -4,13 +4,13 @@ import { seededRandom } from "./gossip/simulation/seeded-random.ts";
 /** Returns a random integer from 0 to `limit` - 1. */
 export type RandomBelow = (limit: number) => number;
 
-/** Returns a source of random integers that depend only on `seed`. */
+/** Returns a deterministic random integer generator for `seed`. */
 export function seededBelow(seed: number): RandomBelow {
   const random = seededRandom(seed);
   return (limit) => randomBelow(random, limit);
 }
 
-/** Returns a source of random numbers from 0 up to, but not including, 1, which depend only on `seed`. */
+/** Returns a deterministic generator of random numbers in [0, 1) for `seed`. */
 export function seededFraction(seed: number): () => number {
   const random = seededRandom(seed);
   return () => randomFraction(random);

@@ -1,6 +1,9 @@
 import { Duplex } from "node:stream";
 
-/** Returns both ends of a connection in memory. It has back pressure and half-close, and an end that is destroyed destroys the other. */
+/**
+ * Returns both ends of an in-memory connection that supports backpressure and half-close. Destroying one end
+ * also destroys the other.
+ */
 export function streamPair(): readonly [Duplex, Duplex] {
   const waiting: [(() => void) | undefined, (() => void) | undefined] = [undefined, undefined];
   const endAt = (own: 0 | 1, other: 0 | 1): Duplex =>

@@ -9,10 +9,10 @@ import { ownNetns, runProgram } from "../../test/peers/programs.ts";
 import { quantile, timed } from "../measure.ts";
 import type { DaemonFigure } from "./figures.ts";
 
-/** What test/peers/busybox-image.ts makes is called. */
+/** Name of the image built by test/peers/busybox-image.ts. */
 const dockerImage = "busybox";
 
-/** A command as somebody types it, with what follows it and is not measured. */
+/** A CLI command to time, with optional untimed cleanup. */
 interface TimedCommand {
   readonly what: string;
   readonly argv: readonly [string, ...string[]];
@@ -22,7 +22,7 @@ interface TimedCommand {
   readonly after?: () => Promise<unknown>;
 }
 
-/** What short commands take as people see it, from their start to their end, by turns with Docker's. */
+/** Measures end-to-end latency of short CLI commands, interleaved with their Docker equivalents. */
 export async function commandLine(rounds: number): Promise<readonly DaemonFigure[]> {
   const figures: DaemonFigure[] = [];
   await withDaemon(async (daemon) => {
@@ -38,10 +38,10 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
             ...weftCommands(daemon),
             cniAdd(daemon, container.path),
             ...dockerCommands(docker),
-            { what: "node -e 0, which every weft command begins with", argv: [process.execPath, "-e", "0"] },
+            { what: "node -e 0 (Node.js startup baseline)", argv: [process.execPath, "-e", "0"] },
           ])),
           {
-            what: "the daemon's answer to weft ps",
+            what: "API latency of weft ps",
             unit: "ms",
             figure: (await timed(20, () => daemon.client.containers())).medianMs,
           },
@@ -68,7 +68,7 @@ function weftCommands(daemon: TestDaemon): readonly TimedCommand[] {
       after: remove,
     },
     {
-      what: "weft run, of a command that ends at once",
+      what: "weft run, container exits immediately",
       argv: [...weft, "run", "--name", "timed", "--rootfs", "/", "busybox", "true"],
       env,
       after: remove,
@@ -90,13 +90,13 @@ function cniAdd(daemon: TestDaemon, netns: string): TimedCommand {
   return { ...add, after: async () => timeOf({ ...add, env: { ...env, CNI_COMMAND: "DEL" } }) };
 }
 
-/** Returns the mean time that the daemon has taken for an operation, by its own metrics. */
+/** Reads the mean duration of an operation from the daemon's metrics. */
 async function ownWork(daemon: TestDaemon, operation: string): Promise<DaemonFigure> {
   const metrics = await daemon.ok("metrics");
   const [sum = 0, count = 0] = ["sum", "count"].map((part) =>
     Number(new RegExp(`_seconds_${part}\\{operation="${operation}".*\\} (.*)`).exec(metrics)?.[1]),
   );
-  return { what: `the daemon's own work for ${operation}, mean`, unit: "ms", figure: (1000 * sum) / count };
+  return { what: `time in the daemon for ${operation}, mean`, unit: "ms", figure: (1000 * sum) / count };
 }
 
 function dockerCommands(docker: readonly [string, ...string[]]): readonly TimedCommand[] {
@@ -111,7 +111,7 @@ function dockerCommands(docker: readonly [string, ...string[]]): readonly TimedC
       after: remove,
     },
     {
-      what: "docker run, of a command that ends at once",
+      what: "docker run, container exits immediately",
       argv: [...run, dockerImage, "true"],
       after: remove,
     },
@@ -119,7 +119,7 @@ function dockerCommands(docker: readonly [string, ...string[]]): readonly TimedC
   ];
 }
 
-/** The median of each, in ms; one round before the others is not counted. */
+/** Returns each command's median duration in ms, after one warm-up round. */
 async function byTurns(rounds: number, commands: readonly TimedCommand[]): Promise<readonly DaemonFigure[]> {
   const all = commands.map((command) => ({ command, samples: [] as number[] }));
   for (let round = 0; round <= rounds; round++)
@@ -149,7 +149,7 @@ function timeOf({ what, argv: [program, ...args], env, input = "" }: TimedComman
   return took;
 }
 
-/** `weft up` on a host that has had none, and what a daemon's start is of it. */
+/** Times `weft up` on a fresh host. */
 async function upTime(rounds: number): Promise<DaemonFigure> {
   const samples: number[] = [];
   for (let round = 0; round < rounds; round++)

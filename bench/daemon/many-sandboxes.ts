@@ -17,7 +17,7 @@ const seconds = async (work: () => Promise<unknown>) => {
   return (performance.now() - start) / 1000;
 };
 
-/** Many clients that ask at once for many sandboxes with a command each. */
+/** Measures time and memory while 200 concurrent clients create and remove containers. */
 export async function manySandboxes(sandboxes: number, rounds: number): Promise<readonly DaemonFigure[]> {
   const crowd: CrowdOptions = {
     clients: 200,
@@ -31,21 +31,21 @@ export async function manySandboxes(sandboxes: number, rounds: number): Promise<
     const making = await seconds(() => makeCrowd(daemon, crowd));
     const made = { daemon: residentOf(daemon.pid), machine: available() };
     const [monitor = 0] = monitorsOf(daemon);
-    const title = `${crowd.clients} clients at once, ${sandboxes} sandboxes with a command each`;
+    const title = `${crowd.clients} concurrent clients, ${sandboxes} containers`;
     const each = (mb: number) => (mb * 1000) / sandboxes;
     figures.push(
-      { what: `${title}: making all`, unit: "s", figure: making },
-      { what: "  the daemon's resident memory, without sandboxes", unit: "MB", figure: before.daemon },
+      { what: `${title}: create all`, unit: "s", figure: making },
+      { what: "  daemon RSS with no containers", unit: "MB", figure: before.daemon },
       { what: `  with ${sandboxes}`, unit: "MB", figure: made.daemon },
-      { what: "  of it for each sandbox", unit: "kB", figure: each(made.daemon - before.daemon) },
+      { what: "  per container", unit: "kB", figure: each(made.daemon - before.daemon) },
       {
-        what: "  resident memory of a command's monitor, conmon",
+        what: "  RSS of one conmon process",
         unit: "kB",
         figure: residentOf(monitor) * 1000,
       },
-      { what: "  resident memory of a command itself", unit: "kB", figure: await commandMemory(daemon) },
+      { what: "  RSS of one container process", unit: "kB", figure: await commandMemory(daemon) },
       {
-        what: "  the machine's memory for each sandbox: all of these, and the kernel's share",
+        what: "  total host memory per container, including kernel memory",
         unit: "kB",
         figure: each(before.machine - made.machine),
       },
@@ -55,11 +55,11 @@ export async function manySandboxes(sandboxes: number, rounds: number): Promise<
     const restart = await seconds(() => daemon.start());
     figures.push(
       { what: `  ready again after kill -9 with ${sandboxes}`, unit: "ms", figure: restart * 1000 },
-      { what: "  the daemon's resident memory then", unit: "MB", figure: residentOf(daemon.pid) },
+      { what: "  daemon RSS after the restart", unit: "MB", figure: residentOf(daemon.pid) },
     );
     await assertHostHolds(daemon, await accountOf(daemon));
     figures.push({
-      what: "  removing all",
+      what: "  remove all",
       unit: "s",
       figure: await seconds(() => removeCrowd(daemon, crowd)),
     });
@@ -68,7 +68,7 @@ export async function manySandboxes(sandboxes: number, rounds: number): Promise<
   return figures;
 }
 
-/** Of one of the crowd, kB. */
+/** Returns the RSS of the first container's process, in kB. */
 async function commandMemory({ client }: TestDaemon): Promise<number> {
   return residentOf((await client.container(crowdName(0))).State.Pid) * 1000;
 }
@@ -77,7 +77,7 @@ async function listing(daemon: TestDaemon, count: number, rounds: number): Promi
   const api = await timed(rounds * 2, () => daemon.client.containers(), 3);
   const whole = await timed(rounds * 2, () => daemon.ok("ps"), 1);
   return [
-    { what: `  weft ps with ${count}: the daemon's answer`, unit: "ms", figure: api.medianMs, aim: 200 },
-    { what: `  weft ps with ${count}: the whole command`, unit: "ms", figure: whole.medianMs, aim: 200 },
+    { what: `  weft ps with ${count}: API latency`, unit: "ms", figure: api.medianMs, aim: 200 },
+    { what: `  weft ps with ${count}: end to end`, unit: "ms", figure: whole.medianMs, aim: 200 },
   ];
 }

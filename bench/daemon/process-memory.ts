@@ -1,12 +1,12 @@
 import { readFileSync } from "node:fs";
 import type { TestDaemon } from "../../test/e2e/daemon/test-daemon.ts";
 
-/** What a process has in memory, MB: VmRSS of proc_pid_status(5). Throws when it has ended. */
+/** Returns a process's RSS in MB (VmRSS in proc_pid_status(5)). Throws if it has exited. */
 export function residentOf(pid: number): number {
   return megabytes(readFileSync(`/proc/${pid}/status`, "utf8"), "VmRSS");
 }
 
-/** The monitors of a daemon's commands. */
+/** Returns the PIDs of the daemon's conmon processes. */
 export function monitorsOf(daemon: Pick<TestDaemon, "processes">): readonly number[] {
   return daemon
     .processes()
@@ -14,13 +14,13 @@ export function monitorsOf(daemon: Pick<TestDaemon, "processes">): readonly numb
     .map(({ pid }) => pid);
 }
 
-/** What the machine has left, MB. */
+/** Returns the host's available memory, in MB. */
 export function available(): number {
   return megabytes(readFileSync("/proc/meminfo", "utf8"), "MemAvailable");
 }
 
 function megabytes(text: string, field: string): number {
   const kilobytes = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(text)?.[1];
-  if (kilobytes === undefined) throw new Error(`no ${field} is told`);
+  if (kilobytes === undefined) throw new Error(`missing field ${field}`);
   return Number(kilobytes) / 1000;
 }

@@ -10,14 +10,14 @@ import type { DaemonFigure } from "./figures.ts";
 const connections = 10;
 const firstEchoPort = 7000;
 
-/** From the start of the process until it says that it is ready, ms. */
+/** Returns the time from spawning the daemon until it reports ready, in ms. */
 async function startTime(daemon: TestDaemon): Promise<number> {
   const start = performance.now();
   await daemon.start();
   return performance.now() - start;
 }
 
-/** How long a daemon takes to be ready that has nothing, not even a store. */
+/** Measures daemon startup time with no existing state. */
 export async function emptyStarts(rounds: number): Promise<readonly DaemonFigure[]> {
   const samples: number[] = [];
   for (let round = 0; round < rounds; round++)
@@ -30,7 +30,7 @@ export async function emptyStarts(rounds: number): Promise<readonly DaemonFigure
   return [{ what: "ready without a store", unit: "ms", figure: quantile(samples, 0.5), aim: 500 }];
 }
 
-/** How long one takes that has many endpoints and ports, with connections that go on meanwhile. */
+/** Measures restart time with many endpoints and published ports, and checks that connections survive. */
 export async function fullStarts(endpoints: number, rounds: number): Promise<readonly DaemonFigure[]> {
   const crowd: CrowdOptions = {
     clients: 50,
@@ -65,7 +65,7 @@ export async function fullStarts(endpoints: number, rounds: number): Promise<rea
   ];
 }
 
-/** Connections from outside, each through a port of its own. */
+/** Opens connections from an external host, each through a different published port. */
 async function converse(daemon: TestDaemon): Promise<readonly Conversation[]> {
   const open: Conversation[] = [];
   for (let i = 0; i < connections; i++) {
@@ -82,7 +82,10 @@ async function converse(daemon: TestDaemon): Promise<readonly Conversation[]> {
       "/",
       ...echoServer(port),
     );
-    await until("it listens", async () => (await daemon.weft("exec", `echo${i}`, ...command)).status === 0);
+    await until(
+      "the echo server is listening",
+      async () => (await daemon.weft("exec", `echo${i}`, ...command)).status === 0,
+    );
     open.push(new Conversation(daemon.outside, hostAddresses.ipv4, port));
   }
   await goOn(open);

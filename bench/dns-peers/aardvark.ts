@@ -11,13 +11,13 @@ const gateway = "10.88.0.1";
 const container = `${"0".repeat(63)}1`;
 
 /**
- * Runs `work` with podman's aardvark-dns, which listens at a bridge's address and is asked in the host's
- * own namespace: without the way over a veth pair that its containers have, and without any NAT.
+ * Runs `work` against Podman's aardvark-dns, listening on a gateway address. Queries come from the host
+ * namespace, so they bypass NAT and the veth pair that a real container would use.
  */
 export async function withAardvark(host: TestNetns, work: (peer: NamePeer) => Promise<void>): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), "weft-bench-aardvark-"));
   try {
-    // A file for each network: the addresses to listen at, then a line for each container.
+    // One config file per network: the listen addresses, then one line per container.
     writeFileSync(join(folder, "bench"), `${gateway}\n${container} 10.88.0.2  ${knownName}\n`);
     host.exec("ip", "address", "add", `${gateway}/24`, "dev", "lo");
     const [, version = ""] = (await runProgram(host.path, "aardvark-dns", ["--version"])).trim().split(" ");
@@ -32,13 +32,13 @@ export async function withAardvark(host: TestNetns, work: (peer: NamePeer) => Pr
   }
 }
 
-/** It goes into the background once it listens, and leaves its number in a file. */
+/** Starts aardvark-dns, which daemonizes and writes a PID file once it is listening. */
 async function start(host: TestNetns, folder: string): Promise<() => Promise<void>> {
   const child = spawnIn(host.path, "aardvark-dns", ["-c", folder, "-p", "53", "run"], { stdio: "ignore" });
   await once(child, "exit");
   const pid = Number(readFileSync(join(folder, "aardvark.pid"), "utf8"));
   return async () => {
     process.kill(pid, "SIGKILL");
-    await until("aardvark-dns has ended", () => !existsSync(`/proc/${pid}`));
+    await until("aardvark-dns has exited", () => !existsSync(`/proc/${pid}`));
   };
 }

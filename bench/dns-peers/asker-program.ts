@@ -1,7 +1,7 @@
 /**
- * Asks a name server one question at a time, a millisecond after each answer, until SIGTERM comes; then
- * prints how long each took, in ms, as JSON. It waits for an answer inside the system call, so that nothing
- * but the kernel and the server is measured. Arguments: the server's IPv4 address, the name.
+ * Sends DNS queries one at a time, 1 ms after each response, until SIGTERM. Then prints the latencies in ms
+ * as JSON. Uses a blocking receive so that only the kernel and the server are measured. Arguments: the
+ * server's IPv4 address and the name to query.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { encode, RECURSION_DESIRED } from "dns-packet";
@@ -10,7 +10,7 @@ import * as sys from "../../src/kernel/syscalls.ts";
 import type { AskerFigures } from "./asker.ts";
 
 const pauseMs = 1;
-/** An answer that takes longer is lost, as it is for a stub resolver. */
+/** Slower responses count as lost, as they would for a stub resolver. */
 const limitMs = 1000;
 const [server = "", name = ""] = process.argv.slice(2);
 
@@ -38,7 +38,7 @@ for (let id = 0; !stopped; id = (id + 1) & 0xffff) {
     if (answered(id)) latenciesMs.push(performance.now() - start);
     else lost++;
   } catch (error) {
-    if (!isKernelError(error, "EINTR")) throw error; // SIGTERM, while it waited
+    if (!isKernelError(error, "EINTR")) throw error; // interrupted by SIGTERM
   }
   if (id === 0) console.log("ready");
   await delay(pauseMs);
@@ -46,7 +46,7 @@ for (let id = 0; !stopped; id = (id + 1) & 0xffff) {
 const figures: AskerFigures = { lost, latenciesMs };
 console.log(JSON.stringify(figures));
 
-/** Waits for the answer with this id; false when it does not come in time. */
+/** Waits for the response with this ID. Returns false on timeout. */
 function answered(id: number): boolean {
   try {
     do sys.recv(fd, answer, 0, server);

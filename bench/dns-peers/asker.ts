@@ -5,13 +5,13 @@ import { inNetnsAt } from "../../src/kernel/index.ts";
 import { printed } from "../../test/peers/programs.ts";
 import { knownName, type NamePeer } from "./peer.ts";
 
-/** How long each answer took, ms, in their order, and how many questions had none within a second. */
+/** Per-query latencies in ms, in order, and the number of queries that timed out after a second. */
 export interface AskerFigures {
   readonly lost: number;
   readonly latenciesMs: readonly number[];
 }
 
-/** Asks a server one question at a time, from a process of its own, while `work` runs. */
+/** Sends sequential queries to a server from a child process while `work` runs. */
 export async function askWhile(peer: NamePeer, work: () => Promise<unknown>): Promise<AskerFigures> {
   const program = fileURLToPath(new URL("./asker-program.js", import.meta.url));
   const child = inNetnsAt(peer.netns, () =>
@@ -24,5 +24,5 @@ export async function askWhile(peer: NamePeer, work: () => Promise<unknown>): Pr
   } finally {
     child.kill("SIGTERM");
   }
-  return JSON.parse((await output).replace("ready\n", "")) as AskerFigures; // our own program's
+  return JSON.parse((await output).replace("ready\n", "")) as AskerFigures; // trusted output
 }

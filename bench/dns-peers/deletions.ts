@@ -4,7 +4,7 @@ import { type AskerFigures, askWhile } from "./asker.ts";
 import { quantile } from "./quantile.ts";
 import type { WeftPeer } from "./weft.ts";
 
-/** How long one query took, asked one at a time: medians of the rounds, and the longest of all. */
+/** Sequential query latency. Percentiles are medians across rounds; `maxMs` is the overall maximum. */
 export interface LatencyFigures {
   readonly answers: number;
   readonly lost: number;
@@ -13,7 +13,7 @@ export interface LatencyFigures {
   readonly maxMs: number;
 }
 
-/** Latency while nothing else happens, and while networks are deleted. */
+/** DNS latency when idle and during network deletion. */
 export interface DeletionFigures {
   readonly networks: number;
   readonly quiet: LatencyFigures;
@@ -22,7 +22,7 @@ export interface DeletionFigures {
 
 const networks = 100;
 
-/** Makes networks with a sandbox each, and deletes all of them at once while the resolver is asked; `rounds` times. */
+/** Measures DNS latency while 100 networks and their sandboxes are deleted concurrently. */
 export async function deletions(peer: WeftPeer, rounds: number, seconds: number): Promise<DeletionFigures> {
   const quiet: AskerFigures[] = [];
   const deleting: AskerFigures[] = [];

@@ -6,25 +6,25 @@ import { join } from "node:path";
 import { spawnIn } from "../../test/peers/programs.ts";
 import { knownName, type NamePeer } from "./peer.ts";
 
-/** How a server is asked; named as dnsperf's options are. */
+/** Load parameters, named after the dnsperf options. */
 export interface Load {
-  /** Sockets that ask. */
+  /** Number of client sockets. */
   readonly clients: number;
-  /** Queries that wait for an answer at a time, of all sockets. */
+  /** Maximum number of in-flight queries across all sockets. */
   readonly outstanding: number;
 }
 
-/** What came of it. */
+/** Results of one dnsperf run. */
 export interface LoadFigures {
   readonly queriesPerSecond: number;
   readonly lost: number;
-  /** Of every answer, ms, in no order. */
+  /** Latency of each response in ms, unsorted. */
   readonly latenciesMs: Float64Array;
 }
 
 /**
- * Loads a server for so many seconds. dnsperf tells each answer's latency (`-v`) into a file, which is read
- * when it has ended, so that reading it slows nothing.
+ * Runs dnsperf against a server. Per-query latencies (`-v`) go to a file that is read after the run, so
+ * parsing them doesn't affect the measurement.
  */
 export async function load(
   peer: NamePeer,
@@ -32,7 +32,7 @@ export async function load(
   seconds: number,
 ): Promise<LoadFigures> {
   const folder = mkdtempSync(join(tmpdir(), "weft-dnsperf-"));
-  const questions = join(folder, "questions"); // it reads them again and again
+  const questions = join(folder, "questions"); // dnsperf loops over this file
   writeFileSync(questions, `${knownName} A\n`);
   const output = openSync(join(folder, "output"), "w");
   const options = ["-v", "-W", "-t", "1", "-l", String(seconds), "-d", questions, "-s", peer.server];

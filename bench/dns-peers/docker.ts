@@ -1,7 +1,7 @@
 import { withDockerd } from "../../test/peers/dockerd.ts";
 import { knownName, type NamePeer } from "./peer.ts";
 
-/** Runs `work` with Docker's daemon on a host, and two containers on a network of their own. */
+/** Runs `work` against Docker's embedded DNS server, with two containers on a user-defined network. */
 export async function withDocker(host: string, work: (peer: NamePeer) => Promise<void>): Promise<void> {
   await withDockerd(host, {}, async (dockerd) => {
     const { engine } = dockerd;

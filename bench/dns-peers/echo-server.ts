@@ -1,4 +1,4 @@
-/** Answers whatever comes to 127.0.0.1:53 with one made-up answer and the id of the question. */
+/** Replies to every packet on 127.0.0.1:53 with a canned DNS response carrying the query's ID. */
 import { createSocket } from "node:dgram";
 import { AUTHORITATIVE_ANSWER, encode } from "dns-packet";
 import { knownName } from "./peer.ts";

@@ -3,7 +3,7 @@ import type { TestNetns } from "../../test/netns-fixture.ts";
 import { printed } from "../../test/peers/programs.ts";
 import type { NamePeer } from "./peer.ts";
 
-/** Runs `work` with a program that gives the same answer to all: what Node's own sockets allow, without any NAT. */
+/** Runs `work` against a canned-response server: the upper bound for Node.js sockets, without NAT. */
 export async function withEcho(host: TestNetns, work: (peer: NamePeer) => Promise<void>): Promise<void> {
   const program = fileURLToPath(new URL("./echo-server.js", import.meta.url));
   const child = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });

@@ -2,30 +2,30 @@ import { type Load, type LoadFigures, load } from "./dnsperf.ts";
 import type { NamePeer } from "./peer.ts";
 import { quantile } from "./quantile.ts";
 
-/** What is asked for: `dnsperf -c 8 -q 200`. */
+/** Equivalent to `dnsperf -c 8 -q 200`. */
 const full: Load = { clients: 8, outstanding: 200 };
 
-/** One server under full load; medians of the rounds. */
+/** Results for one server under full load, as medians across rounds. */
 export interface PeerFigures {
   readonly name: string;
   readonly queriesPerSecond: number;
-  /** Weft's queries a second by this one's, round by round: what else the machine does changes from one to the next. */
+  /** Ratio of weft's QPS to this server's. Computed per round, because background load varies. */
   readonly weftTimes: number;
   readonly medianMs: number;
   readonly p99Ms: number;
   readonly lost: number;
-  /** Queries a second of each round. */
+  /** Queries per second in each round. */
   readonly rounds: readonly number[];
 }
 
-/** Asks every peer in turn, weft first, round by round, so that what else the machine does falls on all of them. */
+/** Loads each server in turn every round, weft first, so background noise affects them equally. */
 export async function underFullLoad(
   peers: readonly NamePeer[],
   rounds: number,
   seconds: number,
 ): Promise<readonly PeerFigures[]> {
   const found = new Map<NamePeer, RoundFigures[]>(peers.map((peer) => [peer, []]));
-  for (const peer of peers) await load(peer, full, 1); // until its code is warm
+  for (const peer of peers) await load(peer, full, 1); // warm-up
   for (let round = 0; round < rounds; round++)
     for (const [peer, figures] of found) figures.push(roundFigures(await load(peer, full, seconds)));
   const [ours = []] = found.values();

@@ -1,12 +1,12 @@
-/** The name that every peer knows and is asked for, with one IPv4 address. */
+/** The name to query. Every server resolves it to a single IPv4 address. */
 export const knownName = "web";
 
-/** A name server that runs, and where it is asked from. */
+/** A running DNS server to benchmark. */
 export interface NamePeer {
-  /** What the table calls it. */
+  /** Label in the results table. */
   readonly name: string;
-  /** The path of the network namespace that a client asks from. */
+  /** Path of the network namespace to send queries from. */
   readonly netns: string;
-  /** Its address there, port 53. */
+  /** Server address as seen from `netns`. The port is always 53. */
   readonly server: string;
 }

@@ -4,12 +4,12 @@ import { join } from "node:path";
 import { Controller } from "../../src/index.ts";
 import { knownName, type NamePeer } from "./peer.ts";
 
-/** weft with two sandboxes on a bridge network, in the namespace of a host. */
+/** A weft controller with two sandboxes on a bridge network. */
 export interface WeftPeer extends NamePeer {
   readonly controller: Controller;
 }
 
-/** Runs `work` with weft on a host, and takes all of it down afterwards. */
+/** Runs `work` against weft in the given host namespace, then tears everything down. */
 export async function withWeft(host: string, work: (peer: WeftPeer) => Promise<void>): Promise<void> {
   const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-bench-dns-"));
   try {

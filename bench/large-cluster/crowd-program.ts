@@ -1,5 +1,6 @@
-// Thousands of nodes in one process. Each has its own address, key and connections, and speaks the real protocol over TLS. Its tasks only
-// pretend to run. The bench sends orders as messages of the child process, and each is answered when it is fulfilled.
+// Simulates thousands of nodes in one process. Each has its own address, key and connections and speaks the
+// real protocol over TLS, but its tasks don't actually run. The benchmark sends commands over IPC and gets a
+// reply when each one completes.
 
 import { setTimeout } from "node:timers/promises";
 import { digestOf } from "../../src/cluster/known-records.ts";
@@ -17,10 +18,10 @@ import type { StoreEntry } from "../../src/store/index.ts";
 import { addressOf, type CrowdOrder, heartbeatTimeout, managerAddressFor } from "./crowd.ts";
 
 const never = new AbortController().signal;
-/** The records that all nodes get. With a copy for each node, this process would need gigabytes. */
+/** Cluster-wide records, shared between nodes because a copy per node would take gigabytes. */
 const common = new Map<string, StoreEntry>();
 const nodes: PretendNode[] = [];
-/** The nodes share one thread. If all reported at once, their own work would make them miss their time limits. */
+/** Limits concurrent reports. The nodes share one thread and would otherwise starve and time out. */
 const reporters = new ConcurrencyLimit(64);
 let managerCount = 1;
 let receivedRecords = 0;
@@ -34,7 +35,7 @@ class PretendNode {
   readonly #clients = new Map<number, ManagerClient>();
   #manager: number;
   #isReporting = false;
-  /** The name of the last service of which it has heard. */
+  /** Name of the most recent service this node received. */
   lastService = "";
   isFollowing = false;
 
@@ -58,7 +59,7 @@ class PretendNode {
   }
 
   async #follow(): Promise<never> {
-    // The pauses grow as those of a daemon's jobs.
+    // Use the same exponential backoff as the daemon's jobs.
     const pauseMs = (failures: number) => Math.min(4000, 500 * 2 ** failures) * (1 - Math.random() / 2);
     for (let [isFirst, failures] = [true, 0]; ; await setTimeout(pauseMs(++failures))) {
       const known = isFirst ? [] : [...common.values(), ...this.#own.values()];
@@ -71,7 +72,7 @@ class PretendNode {
           [isFirst, failures, this.isFollowing] = [false, 0, true];
         }
       } catch {
-        // The next manager gets its turn.
+        // Try the next manager.
       }
       this.isFollowing = false;
       this.#manager = (this.#manager + 1) % managerCount;
@@ -127,7 +128,7 @@ class PretendNode {
         Hindrance: "",
       };
       const pause = setTimeout(times.heartbeatTimeout / heartbeatsPerTimeout);
-      await this.#client.call(managerRoutes.heartbeat, { Run: this.#daemon, ...words }).catch(() => {}); // #follow() finds another manager
+      await this.#client.call(managerRoutes.heartbeat, { Run: this.#daemon, ...words }).catch(() => {}); // #follow() handles failover
       await pause;
     }
   }
@@ -152,7 +153,7 @@ async function join(number: number, token: string): Promise<void> {
       return void nodes.push(new PretendNode(number, admission));
     } catch (error) {
       if (attempt === 20) throw error;
-      await setTimeout(500); // a manager takes only so many handshakes of strangers
+      await setTimeout(500); // managers limit unauthenticated handshakes
     }
   }
 }

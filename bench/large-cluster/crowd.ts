@@ -4,27 +4,33 @@ import { fileURLToPath } from "node:url";
 import { managerPort } from "../../src/cluster/index.ts";
 import type { TestNode } from "../../test/cluster/test-cluster.ts";
 
-/** What the nodes of crowd-program.ts have to do. After each order but `hear`, they wait until all of them follow a manager. */
+/**
+ * A command for the simulated nodes in `crowd-program.ts`. Every command except "hear" also waits until all
+ * nodes are connected to a manager.
+ */
 export type CrowdOrder =
   | { readonly to: "use"; readonly managers: number }
   | { readonly to: "join"; readonly count: number; readonly token: string }
   | { readonly to: "hear"; readonly service: string }
   | { readonly to: "follow" };
 
-/** In ms. All processes share this machine's processors, and with the usual 8 s, the heartbeats alone would take all of two. */
+/** In ms. All processes share one machine, and at the default 8 s, heartbeats would use two cores. */
 export const heartbeatTimeout = 60_000;
 
-/** Returns the address of a pretended node. */
+/** Returns the address of a simulated node. */
 export function addressOf(number: number): string {
   return `100.64.${number >> 8}.${number & 255}`;
 }
 
-/** Returns where a pretended node reaches a manager. Each has another address of it, and the route to that sets the node's own address. */
+/**
+ * Returns the manager address for a simulated node to dial. Each node uses a different one, because the route
+ * to that address selects the node's source address.
+ */
 export function managerAddressFor(manager: number, number: number) {
   return { host: `100.${65 + manager}.${number >> 8}.${number & 255}`, port: managerPort };
 }
 
-/** The pretended nodes on one host of a lab. */
+/** Controls the simulated nodes, which all run on one lab host. */
 export class Crowd {
   readonly #program: ChildProcess;
 
@@ -32,7 +38,10 @@ export class Crowd {
     this.#program = program;
   }
 
-  /** Adds the routes between `host` and the hosts that may become managers, and starts the program. It ends with the host's programs. */
+  /**
+   * Adds routes between `host` and the potential managers, then starts the simulator. It is stopped along
+   * with the host's other processes.
+   */
   static async start(host: TestNode, managers: readonly TestNode[], count: number): Promise<Crowd> {
     const routes = ["route add local 100.64.0.0/16 dev lo"];
     for (const [at, manager] of managers.entries()) {
@@ -52,7 +61,7 @@ export class Crowd {
     );
   }
 
-  /** Resolves when the order is fulfilled, with the number of records that all nodes have got so far. Throws after half an hour. */
+  /** Runs a command and returns the total records received by all nodes so far. Times out in 30 min. */
   async order(order: CrowdOrder): Promise<number> {
     this.#program.send(order);
     const [records] = await once(this.#program, "message", { signal: AbortSignal.timeout(1_800_000) });

@@ -1,4 +1,4 @@
-// Real managers in a lab, and thousands of nodes that speak to them over TLS; see crowd-program.ts.
+// Benchmarks real managers against thousands of simulated nodes over TLS. See `crowd-program.ts`.
 
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
@@ -9,7 +9,7 @@ import { busyOf, type ClusterScaleFigures, daemonsOf, memoryOf } from "../cluste
 import { timed } from "../measure.ts";
 import { Crowd, heartbeatTimeout } from "./crowd.ts";
 
-/** The names of these parts of the bench: with one manager on LMDB, and with three on etcd. */
+/** Benchmark names by manager count: one manager on LMDB, or three on etcd. */
 export const largeClusterParts = { 1: "large-cluster", 3: "large-cluster-etcd" } as const;
 
 const nodeCount = Number(process.env.WEFT_BENCH_NODES ?? 2000);
@@ -17,7 +17,7 @@ const serviceCount = 100;
 const replicas = Number(process.env.WEFT_BENCH_TASKS ?? 50 * nodeCount) / serviceCount;
 const Container = { Command: { Args: ["serve"], Rootfs: "/" } };
 
-/** A lab of three hosts that can be managers, and a fourth one with the crowd. */
+/** A lab with three potential managers, and a fourth host that runs the simulated nodes. */
 class LargeCluster {
   readonly figures: Record<string, string> = {};
   readonly #lab: TestLab;
@@ -43,7 +43,7 @@ class LargeCluster {
     console.error(name.padEnd(70), figure); // a run takes minutes
   }
 
-  /** Makes the three hosts a cluster in which they take no tasks. */
+  /** Forms a cluster from the three hosts and drains them so that they get no tasks. */
   async found(): Promise<void> {
     const first = this.#leader;
     await first.ok("cluster", "init", "--advertise-addr", first.ipv4);
@@ -56,12 +56,12 @@ class LargeCluster {
   async join(): Promise<void> {
     const token = await this.#leader.ok("cluster", "join-token", "-q", "worker");
     this.#note(
-      "all have joined and follow after",
+      "time for all nodes to join",
       await secondsOf(() => this.#crowd.order({ to: "join", count: nodeCount, token })),
     );
   }
 
-  /** Promotes the next host while a service changes ten times a second. */
+  /** Promotes the next host while creating ten services per second. */
   async promote(): Promise<void> {
     const host = this.#hosts[this.#managers.length] ?? this.#leader;
     let [isDone, longestMs, failures] = [false, 0, 0];
@@ -80,7 +80,7 @@ class LargeCluster {
     this.#managers = await byLeadership([...this.#managers, host]);
     await this.#crowd.order({ to: "use", managers: this.#managers.length });
     this.#note(
-      `manager ${this.#managers.length} votes after, the slowest change, failed ones`,
+      `manager ${this.#managers.length} promotion time, slowest write, failed writes`,
       `${seconds}, ${(longestMs / 1000).toFixed(1)} s, ${failures}`,
     );
   }
@@ -100,10 +100,7 @@ class LargeCluster {
       `${((busyOf(daemon) - before) / 200).toFixed(0)} % of a core, ${memory}`,
     );
     const spread = async () => this.#crowd.order({ to: "hear", service: await this.#createService(0) });
-    this.#note(
-      `${when}: all know a new service after`,
-      `${(await timed(5, spread, 0)).medianMs.toFixed(0)} ms`,
-    );
+    this.#note(`${when}: service propagation time`, `${(await timed(5, spread, 0)).medianMs.toFixed(0)} ms`);
   }
 
   async runTasks(): Promise<void> {
@@ -115,7 +112,7 @@ class LargeCluster {
       while ((await client.services()).some(({ Settled }) => !Settled)) await setTimeout(2000);
     });
     this.#note(
-      `${serviceCount * replicas} tasks run after, leader's processor time`,
+      `${serviceCount * replicas} tasks: time to start, leader CPU time`,
       `${seconds}, ${((busyOf(daemon) - before) / 1000).toFixed(0)} s`,
     );
   }
@@ -125,7 +122,7 @@ class LargeCluster {
     const seconds = await secondsOf(async () => {
       for await (const chunk of this.#leader.client.backupCluster()) bytes += chunk.length;
     });
-    this.#note("a backup takes", `${seconds}, ${(bytes / 1e6).toFixed(0)} MB`);
+    this.#note("backup time and size", `${seconds}, ${(bytes / 1e6).toFixed(0)} MB`);
   }
 
   async loseLeader(): Promise<void> {
@@ -137,14 +134,14 @@ class LargeCluster {
     this.#managers = [next, ...others];
     const Name = await this.#createService(1);
     while (!(await next.client.service(Name)).Settled) await setTimeout(100);
-    this.#note("leader killed: a new task runs after", since());
+    this.#note("leader killed: time to start a task", since());
     const records = (await this.#crowd.order({ to: "follow" })) - before;
     this.#note(
-      "leader killed: all follow again after, records to each",
+      "leader killed: time to reconnect, records per node",
       `${since()}, ${(records / nodeCount).toFixed(1)}`,
     );
     const moved = await next.client.clusterTasks({ filters: { "desired-state": ["shutdown"] } });
-    this.#note("tasks that have moved in the whole run", String(moved.length));
+    this.#note("tasks rescheduled during the run", String(moved.length));
   }
 
   async #createService(Replicas: number): Promise<string> {
@@ -162,7 +159,10 @@ async function secondsOf(work: () => Promise<unknown>): Promise<string> {
   return `${((await timed(1, work, 0)).medianMs / 1000).toFixed(1)} s`;
 }
 
-/** Lets the crowd join one manager or three, and runs 50 tasks on each of its nodes. One manager gets a second one in the end. */
+/**
+ * Joins the simulated nodes to one or three managers and runs 50 tasks per node. The single-manager run
+ * finishes by promoting a second manager.
+ */
 export async function largeCluster(managers: 1 | 3): Promise<ClusterScaleFigures> {
   const lab = new TestLab();
   let host: TestNode | undefined;
@@ -170,7 +170,7 @@ export async function largeCluster(managers: 1 | 3): Promise<ClusterScaleFigures
     await lab.ok("up", "--nodes", "4", "--no-cluster");
     const [first, ...others] = lab.nodes.map((node) => new TestNode(lab, node));
     host = others.pop();
-    if (first === undefined || host === undefined) throw new Error("the lab lacks nodes");
+    if (first === undefined || host === undefined) throw new Error("too few lab nodes");
     const cluster = new LargeCluster(
       lab,
       [first, ...others],

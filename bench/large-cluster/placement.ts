@@ -1,4 +1,4 @@
-// What the manager's own work costs, in one process: the real Manager on LMDB, with nodes that are only records.
+// Measures scheduling cost in one process: a real Manager on LMDB, with nodes that exist only as records.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,24 +16,23 @@ import { CachedStore, LmdbStore } from "../../src/store/index.ts";
 import type { ClusterScaleFigures } from "../cluster-scale.ts";
 import { timingOf } from "../measure.ts";
 
-/** The name of this part of the bench. */
 export const placementPart = "placement";
 
 const nodeCount = 1000;
 
-/** Returns the processor time of all threads of this process, in ms. */
+/** Returns this process's CPU time across all threads, in ms. */
 function busyMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1000;
 }
 
-/** A manager that leads {@link nodeCount} nodes. */
+/** Opens a manager with {@link nodeCount} registered nodes. */
 async function openManager() {
   const folder = mkdtempSync(join(tmpdir(), "weft-bench-"));
   const disk = await LmdbStore.open({ path: folder, schema: { version: 1, migrations: [] } });
   const history = clusterHistory(String, { add: () => {} }, { info: () => {} });
   const now = systemClock.now();
-  const clock = { ...systemClock, now: () => now }; // otherwise the manager would move the tasks of which no node reports
+  const clock = { ...systemClock, now: () => now }; // frozen, or tasks on silent nodes would be rescheduled
   const manager = new Manager(new CachedStore(disk), clock, systemRandom, [serviceFeature, history]);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   await manager.store.transact((transaction) => {
@@ -59,7 +58,7 @@ async function openManager() {
   return { services, decide: () => job.run({ runAgainIn: () => {} }), close };
 }
 
-/** Creates services on the network `ingress`, and lets the manager place their tasks. Then lets the nodes report. */
+/** Creates services on the `ingress` network, schedules their tasks, then sends task status reports. */
 async function measure(serviceCount: number, Replicas: number) {
   const { services, decide, close } = await openManager();
   const turns = monitorEventLoopDelay({ resolution: 1 });
@@ -81,7 +80,7 @@ async function measure(serviceCount: number, Replicas: number) {
 
     const tasks = services.tasks();
     if (tasks.filter(({ status }) => status.state === "assigned").length !== serviceCount * Replicas)
-      throw new Error("tasks wait");
+      throw new Error("unassigned tasks");
     const step = Math.floor(tasks.length / 100);
     const reporters = tasks.filter((_, at) => at % step === 0).slice(0, 100);
     await setImmediate();
@@ -106,9 +105,9 @@ async function measure(serviceCount: number, Replicas: number) {
   }
 }
 
-/** Measures the placement of tasks on 1,000 nodes, and a task's report with the decision that follows it. */
+/** Times scheduling on 1,000 nodes, and a task status report plus the orchestrator pass it triggers. */
 export async function placement(): Promise<ClusterScaleFigures> {
-  await measure(2, 1000); // until the code is compiled
+  await measure(2, 1000); // JIT warm-up
   const figures: Record<string, string> = {};
   for (const [services, replicas] of [
     [1, 100],
@@ -121,7 +120,7 @@ export async function placement(): Promise<ClusterScaleFigures> {
     const { placeMs, reportMs, turnsMs } = await measure(services, replicas);
     const perTask = (placeMs * 1000) / (services * replicas);
     figures[
-      `${services} x ${replicas} tasks: placing, per task, a report, the longest turn among reports and in placing`
+      `${services} x ${replicas} tasks: scheduling, per task, per report, max loop delay (reports, scheduling)`
     ] =
       `${(placeMs / 1000).toFixed(2)} s, ${perTask.toFixed(0)} µs, ${reportMs.toFixed(2)} ms, ${turnsMs.map((ms) => `${ms.toFixed(0)} ms`).join(", ")}`;
   }

@@ -1,4 +1,4 @@
-// weft and Docker's swarm each start the same service on three nodes, by turns.
+// Compares how fast weft and Docker Swarm start the same service on three nodes.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,7 +16,6 @@ import { timingOf } from "../measure.ts";
 import { formSwarm } from "../overlay/docker-hosts.ts";
 import { plugHost } from "../overlay/hosts.ts";
 
-/** The name of this part of the bench. */
 export const taskRacePart = "task-race";
 
 const replicas = 300;
@@ -26,23 +25,23 @@ const service = (endpointMode: string) =>
     " ",
   );
 
-/** A cluster that takes the command lines of Docker. */
+/** A cluster that accepts Docker CLI arguments. */
 interface Contestant {
   readonly name: string;
-  /** Default: `dnsrr`, because Docker's VIPs need IPVS. */
+  /** Defaults to `dnsrr`, because Docker's VIPs require IPVS. */
   readonly endpointMode?: "vip";
   run(words: readonly string[]): Promise<string>;
-  /** Returns how many containers its nodes have. */
+  /** Returns the total number of containers across all nodes. */
   containers(): Promise<number>;
 }
 
-/** Returns the seconds until `service ls` says that all tasks run. Then removes the service. */
+/** Returns the seconds until `service ls` shows all replicas running, then removes the service. */
 async function race({ run, containers, endpointMode }: Contestant): Promise<number> {
   const began = performance.now();
   const until = async (holds: () => Promise<boolean>) => {
     while (!(await holds())) {
       if (performance.now() - began > 900_000)
-        throw new Error(`the tasks take too long: ${await run(["service", "ls"])}`);
+        throw new Error(`timed out waiting for tasks: ${await run(["service", "ls"])}`);
       await setTimeout(1000);
     }
   };
@@ -71,7 +70,7 @@ async function weftIn(lab: TestLab, folder: string): Promise<Contestant> {
 }
 
 async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Contestant> {
-  if (manager === undefined) throw new Error("the swarm lacks nodes");
+  if (manager === undefined) throw new Error("the swarm has no nodes");
   const all = [manager, ...workers];
   const docker = ({ socketPath }: Dockerd, words: readonly string[]) =>
     runProgram(ownNetns, newestDockerClient(), ["-H", `unix://${socketPath}`, ...words]);
@@ -85,7 +84,7 @@ async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Conte
   };
 }
 
-/** Measures how soon 300 tasks run on an overlay network of three nodes. */
+/** Measures the time to start 300 tasks on a three-node overlay network. */
 export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
   return withNetns(["wires", "one", "two", "three"], async ({ wires, ...hosts }) => {
     const [lab, folder] = [new TestLab(), mkdtempSync(join(tmpdir(), "weft-bench-"))];

@@ -3,7 +3,7 @@ import { newestDockerClient } from "../../test/peers/docker-releases.ts";
 import { type Dockerd, withDockerd } from "../../test/peers/dockerd.ts";
 import { client, network, type OverlayHosts, plugHost, server, underlayOf } from "./hosts.ts";
 
-/** Runs `work` with two Docker Engines in one swarm, whose hosts' numbers are `first` and the next one. */
+/** Runs `work` with a two-node Docker swarm, on hosts numbered `first` and `first + 1`. */
 export async function withDockerHosts(
   wires: TestNetns,
   [one, two]: readonly [TestNetns, TestNetns],
@@ -22,7 +22,7 @@ export async function withDockerHosts(
   );
 }
 
-/** Makes one swarm of Docker Engines whose hosts have the numbers from `first` on. */
+/** Forms a swarm from Docker Engines whose hosts are numbered consecutively from `first`. */
 export async function formSwarm(manager: Dockerd, workers: readonly Dockerd[], first: number): Promise<void> {
   const placeOf = (number: number) => {
     const { ipv4 } = underlayOf(number);

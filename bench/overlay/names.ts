@@ -9,8 +9,8 @@ const askEveryMs = 1;
 const limitMs = 60_000;
 
 /**
- * Runs a container on the first host, and removes it when the second host has answered its name. Returns when the command
- * ended and when the name was answered, in ms since the start of the command.
+ * Starts a container on the first host, waits until its name resolves on the second, then removes it. Returns
+ * the ms from launching the command until it exited, and until the name resolved.
  */
 export async function startTimes(
   { clientNetns }: Pick<OverlayHosts, "clientNetns">,
@@ -34,7 +34,7 @@ async function execute([program, ...args]: Command): Promise<void> {
   await runProgram(ownNetns, program, args);
 }
 
-/** Asks the resolver of the socket's container until it knows an address of the name. */
+/** Polls the container's embedded DNS server until `name` resolves. */
 function firstAnswer(socket: Socket, name: string): Promise<void> {
   const query = encode({ type: "query", flags: RECURSION_DESIRED, questions: [{ name, type: "A" }] });
   return new Promise((resolve, reject) => {

@@ -11,12 +11,11 @@ import { PacketWay } from "./packets.ts";
 import { layPlainHosts } from "./plain-hosts.ts";
 import { withWeftHosts } from "./weft-hosts.ts";
 
-/** The name of this part of the bench. */
 export const overlayPart = "overlay";
 
-/** Measures an overlay network of weft, one of two Docker Engines in a swarm, and VXLAN made by hand, in turn. */
+/** Compares a weft overlay, a Docker Swarm overlay and manually configured VXLAN. */
 export async function overlay(rounds: number): Promise<BesideFigures> {
-  for (const program of ["ip", "docker", "dockerd", "iperf3", "wrk"]) findProgram(program); // before the minutes that it takes
+  for (const program of ["ip", "docker", "dockerd", "iperf3", "wrk"]) findProgram(program); // fail fast: the run takes minutes
   const versions: Record<string, string> = {};
   const rows: BesideRow[] = [];
   const names = ["wires", "docker1", "docker2", "plain1", "plain2", "box1", "box2"] as const;
@@ -42,12 +41,11 @@ export async function overlay(rounds: number): Promise<BesideFigures> {
   return { versions, rows };
 }
 
-/** The name of the part that {@link lanOverlay} measures. */
 export const lanOverlayPart = "lan-overlay";
 
 /**
- * Measures unicast on an overlay network with `-o lan`, and on one without, in turn. Each has its own hosts, because the rules of a
- * `lan` network see the frames of all bridges of their host.
+ * Compares unicast performance on overlay networks with and without `-o lan`. Each gets separate hosts,
+ * because a `lan` network's rules are evaluated for frames on every bridge of the host.
  */
 export async function lanOverlay(rounds: number): Promise<BesideFigures> {
   for (const program of ["ip", "iperf3", "wrk"]) findProgram(program);
@@ -70,13 +68,13 @@ export async function lanOverlay(rounds: number): Promise<BesideFigures> {
   return { versions, rows };
 }
 
-/** How long it takes to start a container, and until the other host finds it by name. */
+/** Measures container start time, and the time until its name resolves on the other host. */
 async function startRows(
   all: ReadonlyMap<Contestant, OverlayHosts>,
   rounds: number,
 ): Promise<readonly BesideRow[]> {
   const returned = new Samples("`run -d`, until it returns", "ms");
-  const answered = new Samples("`run -d`, until the other host answers the name", "ms");
+  const answered = new Samples("`run -d`, until the name resolves on the other host", "ms");
   for (const [round, who, hosts] of turns(all, rounds)) {
     if (hosts.commands === undefined) continue;
     const times = await startTimes(hosts, hosts.commands, `box${round}`);
@@ -87,7 +85,7 @@ async function startRows(
   return [returned.row(), answered.row()];
 }
 
-/** What packets cost between a container on one host and one on the other. */
+/** Measures throughput and latency between containers on different hosts. */
 async function trafficRows(
   all: ReadonlyMap<Contestant, OverlayHosts>,
   rounds: number,
@@ -102,13 +100,13 @@ async function trafficRows(
     }
     return [
       await trafficRow(ways, rounds * 2, new Samples("one TCP stream", "Gbit/s"), streamRate),
-      await trafficRow(ways, rounds * 10, new Samples("datagrams of 32 bytes", "a second"), ({ packets }) =>
+      await trafficRow(ways, rounds * 10, new Samples("datagrams of 32 bytes", "per second"), ({ packets }) =>
         packets.datagramRate(),
       ),
-      await trafficRow(ways, rounds * 10, new Samples("a request and its answer, TCP", "µs"), ({ packets }) =>
+      await trafficRow(ways, rounds * 10, new Samples("TCP round trip", "µs"), ({ packets }) =>
         packets.requestTime(),
       ),
-      await trafficRow(ways, rounds * 2, new Samples("requests, 32 connections", "a second"), (path) =>
+      await trafficRow(ways, rounds * 2, new Samples("requests, 32 connections", "per second"), (path) =>
         requestRate(path, true),
       ),
     ];
@@ -131,7 +129,7 @@ async function trafficRow<Way>(
   return samples.row();
 }
 
-/** Names everybody once a round, and every second round backwards. Round 0 is to warm up. */
+/** Yields each implementation once per round, reversing the order each time. Round 0 is a warm-up. */
 function* turns<Way>(all: ReadonlyMap<Contestant, Way>, rounds: number): Iterable<[number, Contestant, Way]> {
   const order = [...all];
   for (let round = 0; round <= rounds; round++) {

@@ -7,18 +7,18 @@ import { quantile } from "../measure.ts";
 import type { OverlayHosts } from "./hosts.ts";
 
 const port = 5300;
-/** How many packets are timed together: so few that other programs seldom come in between. */
+/** Packets per timed batch. Kept small so that a batch is rarely preempted. */
 const atOnce = 10;
-/** How many times a turn measures. The first times find the processor's caches full of other things. */
+/** Batches per measurement. The first few run with cold CPU caches. */
 const times = 31;
 const payload = Buffer.alloc(32);
 
 /**
- * Sends packets from the client to the server, with both ends in this process. Links of type veth pass a packet on during
- * the system call that sends it. So each time is that of the packet's whole way, and no program has to wake up.
+ * Sends packets from client to server, with both sockets in this process. A veth delivers a packet
+ * synchronously within the send syscall, so each timing covers the full path with no wakeup latency.
  */
 export class PacketWay {
-  /** A socket on the server that nobody reads. Datagrams that do not fit its buffer are dropped. */
+  /** A server socket that is never read. Datagrams are dropped once its buffer is full. */
   readonly #sink: number;
   readonly #datagrams: number;
   readonly #asking: number;
@@ -40,12 +40,12 @@ export class PacketWay {
     this.#answering = accepted;
   }
 
-  /** Returns how many datagrams a second get from the client to the server. */
+  /** Returns the client-to-server rate in datagrams per second. */
   datagramRate(): number {
     return 1e6 / medianTime(() => sys.send(this.#datagrams, payload, "send", "a datagram"));
   }
 
-  /** Returns how long a request on an open TCP connection takes until its answer is there, in µs. */
+  /** Returns the round-trip time on an established TCP connection, in µs. */
   requestTime(): number {
     return medianTime(() => {
       sys.send(this.#asking, payload, "send", "a request");
@@ -60,13 +60,13 @@ export class PacketWay {
   }
 }
 
-/** Reads a message that is there, or just about to be. */
+/** Busy-waits for one message. */
 function receive(fd: number): void {
   const buffer = Buffer.allocUnsafe(payload.length);
   while (sys.recvNow(fd, buffer, "a message") === undefined);
 }
 
-/** Returns how long `work` takes, in µs. */
+/** Returns the median duration of `work`, in µs. */
 function medianTime(work: () => void): number {
   const samples = Array.from({ length: times }, () => {
     const start = performance.now();

@@ -2,18 +2,18 @@ import type { TestNetns } from "../../test/netns-fixture.ts";
 import { addVeth } from "../peers/lan.ts";
 import { type OverlayHosts, plugHost, underlayOf } from "./hosts.ts";
 
-/** A host, and a container on it. */
+/** A host namespace and its container's namespace. */
 export interface PlainHost {
   readonly host: TestNetns;
   readonly container: TestNetns;
 }
 
-/** As in weft's and Docker's overlay networks. */
+/** Matches the overlay MTU of weft and Docker. */
 const mtu = "1450";
 
 /**
- * Makes VXLAN by hand between two hosts, whose numbers are `first` and the next one: a bridge and a VXLAN link on each,
- * with the kernel's default settings and without a firewall.
+ * Configures VXLAN manually between hosts `first` and `first + 1`. Each gets a bridge and a VXLAN device,
+ * with kernel defaults and no firewall.
  */
 export function layPlainHosts(
   wires: TestNetns,

@@ -4,7 +4,7 @@ import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.t
 import type { TestNetns } from "../../test/netns-fixture.ts";
 import { client, network, type OverlayHosts, plugHost, server, underlayOf } from "./hosts.ts";
 
-/** Runs `work` with two hosts of a weft cluster, whose numbers are `first` and the next one. `options` are for `network create`. */
+/** Runs `work` with a weft cluster on hosts `first` and `first + 1`. `options` go to `network create`. */
 export async function withWeftHosts(
   wires: TestNetns,
   first: number,

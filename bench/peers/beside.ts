@@ -8,22 +8,21 @@ import type { BesideRow } from "./row.ts";
 import { Traffic } from "./traffic-rows.ts";
 import { weftPeer } from "./weft-peer.ts";
 
-/** What can be measured beside others. */
+/** The benchmarks that compare weft with other implementations. */
 export const besideParts = ["networks", "ports", "streams", "requests"] as const;
 
-/** One of them. */
 export type BesidePart = (typeof besideParts)[number];
 
-/** Everything that was measured beside others in one run. */
+/** Results of one comparison run. */
 export interface BesideFigures {
-  /** Who was measured, in the versions' own words. */
+  /** The version reported by each implementation. */
   readonly versions: Readonly<Record<string, string>>;
   readonly rows: readonly BesideRow[];
 }
 
-/** Measures weft and dockerd in turn, each on a host of its own (a namespace) on one lan. */
+/** Benchmarks weft against dockerd, each in its own host namespace on a shared LAN. */
 export async function beside(parts: ReadonlySet<string>, rounds: number): Promise<BesideFigures> {
-  for (const program of ["ip", "dockerd", "iperf3", "wrk"]) findProgram(program); // before the minutes that it takes
+  for (const program of ["ip", "dockerd", "iperf3", "wrk"]) findProgram(program); // fail fast: the run takes minutes
   return withNetns(lanNames, async (namespaces) => {
     layLan(namespaces);
     const docker = await dockerPeer(namespaces.docker.path);
@@ -57,7 +56,7 @@ async function rowsOf(
   namespaces: LanNamespaces,
 ): Promise<readonly BesideRow[]> {
   const rows: BesideRow[] = [];
-  // These take so little time that more of them are worth it.
+  // These operations are fast, so run more rounds.
   if (parts.has("networks")) rows.push(...(await networkRows(hosts, rounds * 4)));
   if (parts.has("ports")) rows.push(...(await portRows(hosts, rounds)));
   if (!parts.has("streams") && !parts.has("requests")) return rows;

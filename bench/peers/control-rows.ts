@@ -3,7 +3,10 @@ import type { Hosts, Peer, PeerSandbox } from "./peer.ts";
 import { type BesideRow, type Contestant, Samples } from "./row.ts";
 import { answeredThrough } from "./traffic.ts";
 
-/** What a program asks of a fabric, of every peer in turn; the other's turn leaves caches cold, so each begins with one that is not counted. */
+/**
+ * Times network operations on each implementation in turn. Switching implementations leaves caches cold, so
+ * each measurement is preceded by an untimed run.
+ */
 export async function networkRows(hosts: Hosts, rounds: number): Promise<readonly BesideRow[]> {
   const samples = {
     create: new Samples("create a bridge network", "ms"),
@@ -37,7 +40,7 @@ export async function networkRows(hosts: Hosts, rounds: number): Promise<readonl
   ];
 }
 
-/** A time until the caller is answered, and until nothing of it is still on its way out, ms. */
+/** Time in ms until the call returns, and until background teardown finishes. */
 interface AnsweredAndComplete {
   readonly answered: number;
   readonly complete: number;
@@ -59,7 +62,7 @@ async function timedRemoval(peer: Peer, work: () => Promise<void>): Promise<Answ
   return { answered, complete: performance.now() - start };
 }
 
-/** What `work` gives, and how long it took, ms. */
+/** Returns the result of `work` and its duration in ms. */
 async function timedResult<T>(work: () => Promise<T>): Promise<readonly [T, number]> {
   const start = performance.now();
   const result = await work();
@@ -67,7 +70,7 @@ async function timedResult<T>(work: () => Promise<T>): Promise<readonly [T, numb
 }
 
 function answeredAndComplete(work: string) {
-  const answered = new Samples(`${work}, until the caller is answered`, "ms");
+  const answered = new Samples(`${work}, until the call returns`, "ms");
   const complete = new Samples(`${work}, until complete`, "ms");
   return {
     add: (who: Contestant, time: AnsweredAndComplete) => {
@@ -80,18 +83,18 @@ function answeredAndComplete(work: string) {
 
 const hundredPorts = ["8000-8099:8000-8099"];
 
-/** How long a turn lasts, ms: as often as it gets to in that time, and at least once. */
+/** How long to sample each implementation per round. At least one sample is always taken. */
 const turnMs = 2000;
 
-/** For how long everybody publishes before it counts, ms: what was just started has not compiled or cached much yet. */
+/** Warm-up time per implementation, to let JIT compilation finish and caches fill. */
 const warmUpMs = 3000;
 
 /**
- * Starts a container with 100 published ports and one without by turns; what the ports cost is the difference.
- * The very first one with ports, which finds everything cold, has a row of its own.
+ * Measures the cost of publishing 100 ports as the difference in container start time with and without them.
+ * The first, cold start with ports is reported separately.
  */
 export async function portRows(hosts: Hosts, rounds: number): Promise<readonly BesideRow[]> {
-  const without = new Samples("start a container (weft: make a sandbox)", "ms");
+  const without = new Samples("start a container (weft: create a sandbox)", "ms");
   const withPorts = new Samples("the same with 100 published ports", "ms");
   const difference = new Samples("publish 100 ports (the difference)", "ms");
   const first = new Samples("the first one with 100 published ports", "ms");
@@ -116,7 +119,7 @@ export async function portRows(hosts: Hosts, rounds: number): Promise<readonly B
   return [first.row(), without.row(), withPorts.row(), difference.row()];
 }
 
-/** At least one container with ports and one without, and more of both for as long as everybody has. */
+/** Starts containers with and without ports for `warmUpMs`, at least once each. */
 async function warmUp(peer: Peer): Promise<void> {
   const end = performance.now() + warmUpMs;
   do {
@@ -132,7 +135,7 @@ async function startTime(peer: Peer, name: string, ports: readonly string[]): Pr
   return time;
 }
 
-/** No figure for what does not work: the last of the ports has to lead to a server. Gives how long the start took, ms. */
+/** Times a container start in ms, and verifies that its last published port actually works. */
 async function checked(peer: Peer, path: Path): Promise<number> {
   const [sandbox, time] = await timedResult(() =>
     peer.startContainer("checked", { name: "ports" }, hundredPorts),

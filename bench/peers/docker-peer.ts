@@ -2,7 +2,7 @@ import type { DockerEngine } from "../../test/peers/docker-engine.ts";
 import { Dockerd } from "../../test/peers/dockerd.ts";
 import type { Peer, PeerNetwork, PeerSandbox } from "./peer.ts";
 
-/** Docker's daemon as its packages start it, in the network namespace at `netns`, asked by its HTTP API. */
+/** Starts dockerd with its packaged defaults in `netns`, and drives it through the Engine API. */
 export async function dockerPeer(netns: string): Promise<Peer> {
   const dockerd = await Dockerd.start(netns);
   try {
@@ -54,7 +54,7 @@ class DockerPeer implements Peer {
     };
   }
 
-  /** The API answers when all is done. */
+  /** Docker's API calls are synchronous, so there is nothing to wait for. */
   async settled(): Promise<void> {}
 
   close(): Promise<void> {
@@ -62,7 +62,7 @@ class DockerPeer implements Peer {
   }
 }
 
-/** The API knows no ranges: `8000-8001:80-81` is two container ports, each with its host port. */
+/** Expands a range like `8000-8001:80-81` into single mappings, since the API doesn't take ranges. */
 function singlePorts(publication: string): readonly (readonly [string, string])[] {
   const [host = "", target = ""] = publication.split(":");
   const [[first, last], [to]] = [range(host), range(target)];

@@ -1,6 +1,6 @@
 /**
- * The web server of the bench, a program: answers every request with the same two bytes. It does so on a bare
- * TCP server, for node:http would be the slowest part of what is measured.
+ * Benchmark web server that returns a fixed two-byte body. It uses raw TCP because node:http would be the
+ * bottleneck.
  */
 import { createServer } from "node:net";
 
@@ -8,8 +8,8 @@ const answer = (more: string) => Buffer.from(`HTTP/1.1 200 OK\r\n${more}Content-
 const [kept, last] = [answer(""), answer("Connection: close\r\n")];
 
 createServer({ noDelay: true }, (socket) => {
-  socket.on("error", () => {}); // the client ends its connections as it likes when its time is over
-  // wrk sends a request in one piece, and the next one when it has the answer.
+  socket.on("error", () => {}); // wrk drops its connections when the run ends
+  // wrk sends each request in a single write and doesn't pipeline.
   socket.on("data", (request) => {
     if (request.includes("Connection: close")) socket.end(last);
     else socket.write(kept);

@@ -1,7 +1,7 @@
 import { setSysctl } from "../../test/e2e/uplink.ts";
 import type { TestNetns } from "../../test/netns-fixture.ts";
 
-/** The namespaces that a bench beside a peer needs; `withNetns` makes them. */
+/** The namespaces for a comparison benchmark, to be created by `withNetns`. */
 export const lanNames = [
   "switch",
   "client",
@@ -14,16 +14,15 @@ export const lanNames = [
   "behind",
 ] as const;
 
-/** Those namespaces by name. */
 export type LanNamespaces = Readonly<Record<(typeof lanNames)[number], TestNetns>>;
 
-/** The way from a client's network namespace to a server: the address that leads there. */
+/** A client network namespace, and the address it uses to reach the server. */
 export interface Path {
   readonly client: string;
   readonly address: string;
 }
 
-/** The hosts' addresses on their common wire. */
+/** Host addresses on the shared LAN. */
 export const lanAddresses = {
   client: "192.0.2.1",
   docker: "192.0.2.2",
@@ -33,8 +32,8 @@ export const lanAddresses = {
 };
 
 /**
- * Joins a client and the hosts by a switch. The switch is a bridge in a namespace of its own: frames on a
- * bridge pass the iptables rules of its namespace, and dockerd forbids what it does not know there.
+ * Connects the client and hosts through a bridge. The bridge gets its own namespace because bridged frames
+ * traverse that namespace's iptables rules, and dockerd's rules drop unknown traffic.
  */
 export function layLan(namespaces: LanNamespaces): void {
   for (const one of Object.values(namespaces)) one.exec("ip", "link", "set", "lo", "up");
@@ -44,25 +43,25 @@ export function layLan(namespaces: LanNamespaces): void {
     addVeth(middle, name, namespaces[name], "eth0", `${lanAddresses[name]}/24`);
     middle.exec("ip", "link", "set", name, "master", "lan0");
   }
-  // More connections than the usual 28,000 ports allow may stand in TIME_WAIT.
+  // TIME_WAIT sockets could exhaust the default range of about 28,000 ephemeral ports.
   setSysctl(namespaces.client, "net/ipv4/ip_local_port_range", "1024 65535");
 }
 
-/** The kernel's share of one network: a veth pair between two namespaces and nothing else. */
+/** Baseline for container-to-container traffic: a bare veth pair between two namespaces. */
 export function layWire({ left, right }: LanNamespaces): Path {
   addVeth(left, "wire0", right, "wire0", "10.250.0.2/24");
   left.exec("ip", "address", "add", "10.250.0.1/24", "dev", "wire0");
   return { client: left.path, address: "10.250.0.2" };
 }
 
-/** The kernel's share of a published port: the same hops by a host that only routes, without a rule. */
+/** Baseline for a published port: the same hops through a plain router with no firewall rules. */
 export function layRoute({ client, router, right }: LanNamespaces): Path {
   putBehind(router, right);
   client.exec("ip", "route", "add", "10.251.0.0/24", "via", lanAddresses.router);
   return { client: client.path, address: "10.251.0.2" };
 }
 
-/** The least that a published port needs: the same hops, connection tracking, and one rule that changes the destination. */
+/** A minimal published port: the same hops, plus conntrack and a single DNAT rule. */
 export function layNat({ client, nat, behind }: LanNamespaces): Path {
   putBehind(nat, behind);
   nat.exec(
@@ -72,7 +71,7 @@ export function layNat({ client, nat, behind }: LanNamespaces): Path {
   return { client: client.path, address: lanAddresses.nat };
 }
 
-/** Gives a server the address 10.251.0.2, behind a bridge of a host that routes. */
+/** Attaches `server` as 10.251.0.2 to a bridge on `host`, and enables forwarding. */
 function putBehind(host: TestNetns, server: TestNetns): void {
   addBridge(host, "inner0");
   host.exec("ip", "address", "add", "10.251.0.1/24", "dev", "inner0");
@@ -87,7 +86,7 @@ function addBridge(where: TestNetns, name: string): void {
   where.exec("ip", "link", "set", name, "up");
 }
 
-/** Joins two namespaces by a wire; `address` is the peer's, with the length of its subnet. Both ends are up. */
+/** Connects two namespaces with a veth pair and brings it up. `address` is the peer's, in CIDR form. */
 export function addVeth(
   where: TestNetns,
   name: string,

@@ -1,50 +1,50 @@
 import type { Path } from "./lan.ts";
 import type { Contestant } from "./row.ts";
 
-/** A container network fabric under measurement: weft itself, or one that others made. */
+/** A container networking implementation being benchmarked: weft or a third-party one. */
 export interface Peer {
   readonly name: string;
-  /** As the peer itself tells it. */
+  /** The version that the implementation reports. */
   readonly version: string;
   createNetwork(name: string): Promise<PeerNetwork>;
-  /** Makes a sandbox (a container that runs) with an endpoint on `network`. `ports` as Docker writes them, `8000-8099:8000-8099`. */
+  /** Starts a sandbox or container on `network`. `ports` use Docker syntax: `8000-8099:8000-8099`. */
   startContainer(
     name: string,
     network: Pick<PeerNetwork, "name">,
     ports?: readonly string[],
   ): Promise<PeerSandbox>;
-  /** Resolves when nothing that was asked for is still on its way out. */
+  /** Resolves once all background teardown has finished. */
   settled(): Promise<void>;
-  /** Ends it with all that it made. */
+  /** Shuts down and removes everything that was created. */
   close(): Promise<void>;
 }
 
-/** A bridge network of a peer. */
+/** A bridge network created by the implementation under test. */
 export interface PeerNetwork {
   readonly name: string;
   delete(): Promise<void>;
 }
 
-/** A container, or what stands for one. */
+/** A Docker container or a weft sandbox. */
 export interface PeerSandbox {
-  /** A path to its network namespace. */
+  /** Returns the network namespace path. */
   netns(): Promise<string>;
-  /** Its IPv4 address on the network that it was started with. */
+  /** Returns the IPv4 address on the container's initial network. */
   address(): Promise<string>;
   connect(network: Pick<PeerNetwork, "name">): Promise<PeerConnection>;
   delete(): Promise<void>;
 }
 
-/** An endpoint in a sandbox. */
+/** A sandbox's attachment to a network. */
 export interface PeerConnection {
   disconnect(): Promise<void>;
 }
 
-/** A peer's host on the lan, and the way from the neighbour to it. */
+/** An implementation's host on the LAN, and the path to it from the client. */
 export interface Host {
   readonly peer: Peer;
   readonly path: Path;
 }
 
-/** Who is measured, by the name of their column. */
+/** The hosts being benchmarked, keyed by table column. */
 export type Hosts = ReadonlyMap<Contestant, Host>;

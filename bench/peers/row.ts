@@ -1,23 +1,24 @@
 import { quantile } from "../measure.ts";
 
-/** Who can be measured, in the order of columns: weft, weft without the option that is measured, its peers, and the kernel's own share without and with NAT. */
+/**
+ * The table columns, in order: weft, weft without the option under test, other implementations, and the
+ * kernel baseline without and with NAT.
+ */
 export const contestants = ["weft", "no -o lan", "dockerd", "podman", "kernel", "bare NAT"] as const;
 
-/** One of them. */
 export type Contestant = (typeof contestants)[number];
 
-/** One work beside others', all measured in turn in one run. */
+/** Results for one workload across all implementations, from the same run. */
 export interface BesideRow {
   readonly work: string;
-  readonly unit: "ms" | "µs" | "MB" | "Gbit/s" | "a second";
-  /** Times are better when they are less, rates when they are more. */
+  readonly unit: "ms" | "µs" | "MB" | "Gbit/s" | "per second";
+  /** Lower is better for times and sizes, higher for rates. */
   readonly better: "less" | "more";
   readonly runs: Partial<Readonly<Record<Contestant, number>>>;
-  /** Medians. */
   readonly median: Partial<Readonly<Record<Contestant, number>>>;
 }
 
-/** The samples of a row as they come in. */
+/** Collects the samples for one table row. */
 export class Samples {
   readonly #work: string;
   readonly #unit: BesideRow["unit"];
@@ -47,7 +48,7 @@ export class Samples {
   }
 }
 
-/** How many times as good weft is as another; undefined where one of them was not measured. */
+/** Returns how many times better weft is than `over`, or undefined if either wasn't measured. */
 export function advantage({ better, median }: BesideRow, over: Contestant): number | undefined {
   const [ours, theirs] = [median.weft, median[over]];
   if (ours === undefined || theirs === undefined) return undefined;

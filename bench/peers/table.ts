@@ -3,13 +3,13 @@ import { advantage, type BesideRow, type Contestant, contestants } from "./row.t
 
 const width = 11;
 
-/** The figures as lines: medians, and behind those of the others how many times as good weft is. */
+/** Formats the medians as a table, showing weft's speedup next to each other implementation. */
 export function besideTable({ versions, rows }: BesideFigures): readonly string[] {
   const names = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
   const columns = contestants.filter((who) => rows.some(({ median }) => who in median));
   const head = columns.map((who) => who.padStart(width) + (who === "weft" ? "" : "weft is".padStart(width)));
   return [
-    `medians of turns in one run: ${names.join(", ")}`,
+    `medians of interleaved rounds: ${names.join(", ")}`,
     "",
     `${"".padEnd(54)}${"".padEnd(width)}${head.join("")}`,
     ...rows.map((row) => line(row, columns)),
@@ -19,7 +19,7 @@ export function besideTable({ versions, rows }: BesideFigures): readonly string[
 function line(row: BesideRow, columns: readonly Contestant[]): string {
   const figures = columns.map((who) => {
     const value = row.median[who];
-    const text = value === undefined ? "" : value.toFixed(row.unit === "a second" ? 0 : 2);
+    const text = value === undefined ? "" : value.toFixed(row.unit === "per second" ? 0 : 2);
     return text.padStart(width) + (who === "weft" ? "" : times(advantage(row, who)));
   });
   return [row.work.padEnd(54), row.unit.padEnd(width), ...figures].join("");

@@ -4,20 +4,20 @@ import type { Host } from "./peer.ts";
 import { type BesideRow, type Contestant, Samples } from "./row.ts";
 import { requestRate, startServers, streamPort, streamRate, webPort } from "./traffic.ts";
 
-/** The way of one contestant's packets. */
+/** The traffic paths to measure for one implementation. */
 interface Ways {
-  /** From one container to another on one bridge; for the kernel, over a veth pair. */
+  /** Container to container on the same bridge. The kernel baseline uses a veth pair. */
   readonly direct?: Path;
-  /** From a neighbour host through a published port; for the kernel, over a host that routes. */
+  /** From an external host through a published port. The kernel baseline uses a plain router. */
   readonly published: Path;
 }
 
-/** What packets cost, through each contestant in turn, after one round that is not counted. */
+/** Measures data plane performance for each implementation in turn, after a warm-up round. */
 export class Traffic {
   readonly #ways = new Map<Contestant, Ways>();
   readonly #servers: RunningProgram[] = [];
 
-  /** The kernel's share: the same hops without anybody's rules. */
+  /** Adds the kernel baselines: the same hops without weft's or Docker's rules. */
   async addKernel(namespaces: LanNamespaces): Promise<void> {
     this.#ways.set("kernel", { direct: layWire(namespaces), published: layRoute(namespaces) });
     this.#ways.set("bare NAT", { published: layNat(namespaces) });
@@ -25,7 +25,7 @@ export class Traffic {
       this.#servers.push(...(await startServers(path)));
   }
 
-  /** A server and a client on a network of the peer. */
+  /** Starts a server and a client container on a new network on this host. */
   async addHost(who: Contestant, { peer, path }: Host): Promise<void> {
     const network = await peer.createNetwork("traffic");
     const ports = [streamPort, webPort].map((port) => `${port}:${port}`);
@@ -47,14 +47,14 @@ export class Traffic {
   }
 
   async requestRows(rounds: number): Promise<readonly BesideRow[]> {
-    const requests = new Samples("requests through a published port, 32 connections", "a second");
-    const fresh = new Samples("connections through a published port, 32 at a time", "a second");
+    const requests = new Samples("requests through a published port, 32 connections", "per second");
+    const fresh = new Samples("connections through a published port, 32 at a time", "per second");
     await this.#byTurns(rounds, requests, (ways) => requestRate(ways.published, true));
     await this.#byTurns(rounds, fresh, (ways) => requestRate(ways.published, false));
     return [requests.row(), fresh.row()];
   }
 
-  /** Every second round goes backwards, so that nobody always comes after the same one. */
+  /** Reverses the order after each round to reduce ordering bias. */
   async #byTurns(
     rounds: number,
     samples: Samples,
@@ -70,7 +70,7 @@ export class Traffic {
     }
   }
 
-  /** Ends the servers. */
+  /** Stops the servers. */
   async close(): Promise<void> {
     await Promise.all(this.#servers.map((server) => server.stop()));
   }

@@ -2,21 +2,21 @@ import { fileURLToPath } from "node:url";
 import { type RunningProgram, runProgram, startServer } from "../../test/peers/programs.ts";
 import type { Path } from "./lan.ts";
 
-/** The ports of the two servers that stand at the end of a path; a published port has the same number on the host. */
+/** Ports of the iperf3 and web servers. Each is published on the same host port. */
 export const [streamPort, webPort] = [5201, 8080];
-/** How long one measurement sends, seconds. */
+/** Duration of each measurement. */
 const seconds = 2;
-/** How many connections are open at a time. */
+/** Number of concurrent connections. */
 const connections = 32;
 
 const webServer = fileURLToPath(new URL("./http-server.js", import.meta.url));
 
-/** Starts the web server of all measurements at a port of a namespace. */
+/** Starts the benchmark web server on `port` in a namespace. */
 export function startWebServer(netns: string, port: number): Promise<RunningProgram> {
   return startServer(netns, process.execPath, [webServer, String(port)], "listening");
 }
 
-/** Starts both servers in a namespace: the same programs for everybody, so that only the network differs. */
+/** Starts iperf3 and the web server. Every implementation uses these, so only the network differs. */
 export async function startServers(netns: string): Promise<readonly RunningProgram[]> {
   const args = ["--server", "--forceflush", "--port", String(streamPort)];
   const stream = await startServer(netns, "iperf3", args, "Server listening");
@@ -28,7 +28,7 @@ export async function startServers(netns: string): Promise<readonly RunningProgr
   }
 }
 
-/** One TCP stream towards the server, in Gbit/s of what arrived there. */
+/** Returns single-stream TCP throughput in Gbit/s, measured at the server. */
 export async function streamRate({ client, address }: Path): Promise<number> {
   const args = [
     "--client",
@@ -46,14 +46,14 @@ export async function streamRate({ client, address }: Path): Promise<number> {
   return end.sum_received.bits_per_second / 1e9;
 }
 
-/** What iperf3 --json prints, as far as it is read here. */
+/** The subset of `iperf3 --json` output used here. */
 interface IperfReport {
-  /** It fails with this and the code 0. */
+  /** Set on failure, even though iperf3 exits with code 0. */
   readonly error?: string;
   readonly end: { readonly sum_received: { readonly bits_per_second: number } };
 }
 
-/** Answered requests a second; with `keepAlive` false, each on a connection of its own. Throws when any failed. */
+/** Returns requests per second, reconnecting for each unless `keepAlive`. Throws if any request fails. */
 export async function requestRate({ client, address }: Path, keepAlive: boolean): Promise<number> {
   const header = keepAlive ? [] : ["--header", "Connection: close"];
   const load = ["--threads", "1", "--connections", String(connections), "--duration", `${seconds}s`];
@@ -65,7 +65,7 @@ export async function requestRate({ client, address }: Path, keepAlive: boolean)
   return Number(rate);
 }
 
-/** Throws when a web server at `port` in a namespace cannot be reached by the path. */
+/** Starts a web server on `port` in `netns`, and throws if the client can't reach it. */
 export async function answeredThrough({ client, address }: Path, netns: string, port: number): Promise<void> {
   const server = await startWebServer(netns, port);
   try {

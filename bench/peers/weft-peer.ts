@@ -6,7 +6,7 @@ import { unmountPrivateFolder } from "../../src/kernel/index.ts";
 import { repositoryFolder } from "../../test/fixture-file.ts";
 import type { Peer, PeerNetwork, PeerSandbox } from "./peer.ts";
 
-/** weft on a disk, as a program has it that opens a Controller for the network namespace at `netns`. */
+/** Runs weft as a library in `netns`, with an on-disk store. */
 export async function weftPeer(netns: string): Promise<Peer> {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
   const root = join(folder, "root");

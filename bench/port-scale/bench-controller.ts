@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { Controller } from "../../src/index.ts";
 import { unmountPrivateFolder } from "../../src/kernel/index.ts";
 
-/** A controller for the namespace at `netns` that can be closed and opened again, on a disk. */
+/** A controller for `netns` with an on-disk store, so it can be closed and reopened. */
 export class BenchController {
   readonly #folder = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
   readonly #netns: string;
@@ -14,7 +14,7 @@ export class BenchController {
     this.#netns = netns;
   }
 
-  /** Opens it, for the first time or after {@link close}. */
+  /** Opens the controller, or reopens it after {@link close}. */
   async open(): Promise<Controller> {
     this.#controller = await Controller.open({
       root: join(this.#folder, "root"),
@@ -28,7 +28,7 @@ export class BenchController {
     await this.#controller?.close();
   }
 
-  /** Deletes everything that it made. */
+  /** Purges the controller and deletes its state directory. */
   async end(): Promise<void> {
     try {
       await this.#controller?.purge();

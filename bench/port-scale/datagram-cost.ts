@@ -6,34 +6,34 @@ import { type Place, placeAt } from "../../test/place.ts";
 import { bindIn } from "../../test/ports/netns-sockets.ts";
 import { quantile } from "../measure.ts";
 
-/** Ports of servers that never read: what a datagram costs ends where it lies in their queue, or found it full. */
+/** Ports of sockets that are never read, so timing ends when a datagram is queued or dropped. */
 export const [firstSink, knownSink] = [5301, 5302];
-/** The port that the known flow is sent from. */
+/** Source port of the established flow. */
 const knownPort = 40_000;
 
-/** How many datagrams are timed together: so few that other programs seldom come in between. */
+/** Datagrams per timed batch. Kept small so that a batch is rarely preempted. */
 const [newAtOnce, knownAtOnce] = [30, 100];
-/** How many flows begin each time that those before were forgotten. */
+/** Number of new flows to start after each conntrack flush. */
 const newFlows = 10 * newAtOnce;
 
-/** A way from one namespace to another by way of a host that translates. */
+/** A path between two namespaces through a NAT host. */
 export interface DatagramWay {
-  /** The host's namespace. */
+  /** The namespace that performs NAT. */
   readonly host: string;
-  /** The namespace where it begins, and an address of it. */
+  /** Client namespace and source address. */
   readonly client: string;
   readonly from: string;
-  /** The address that is asked. */
+  /** Destination address that the client sends to. */
   readonly address: string;
-  /** The namespace where it ends, an address of it, and the one that is seen there as the client's. */
+  /** Server namespace, its bind address, and the client address as the server sees it. */
   readonly server: string;
   readonly at: string;
   readonly seen: string;
 }
 
 /**
- * Sends datagrams by one way. A veth pair hands a packet over on the sender's processor and in its time, so
- * a call that sends takes as long as the packet's whole way does.
+ * Times datagrams along one path. A veth pair delivers packets synchronously on the sender's CPU, so the
+ * duration of the send call covers the whole path.
  */
 export class DatagramSender {
   readonly #way: DatagramWay;
@@ -48,7 +48,7 @@ export class DatagramSender {
     this.#new = others;
   }
 
-  /** Opens the sockets of a way, and lets the known flow be known. */
+  /** Opens the sockets and establishes one flow by sending a datagram in each direction. */
   static open(way: DatagramWay): DatagramSender {
     const [client, server] = [placeAt("client", way.client), placeAt("server", way.server)];
     const sinks = [firstSink, knownSink].map((port) => bindIn(server, way.at, port, sys.SOCK_DGRAM));
@@ -64,14 +64,14 @@ export class DatagramSender {
     return sender;
   }
 
-  /** How long a datagram of a known flow takes, µs. */
+  /** Returns the time per datagram on the established flow, in µs. */
   known(): number {
     const start = performance.now();
     for (let i = 0; i < knownAtOnce; i++) sys.send(this.#known, datagram, "send", "a known flow");
     return ((performance.now() - start) * 1000) / knownAtOnce;
   }
 
-  /** How long the first datagram of a flow takes, µs; a median. Forgets all of the host's flows. */
+  /** Flushes conntrack, then returns the median time for the first datagram of a flow, in µs. */
   async first(): Promise<number> {
     await runProgram(this.#way.host, "conntrack", ["--flush"]);
     const times: number[] = [];

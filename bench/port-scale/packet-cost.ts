@@ -6,13 +6,13 @@ import { requestRate } from "../peers/traffic.ts";
 import { DatagramSender } from "./datagram-cost.ts";
 import { type ElementCount, echoPort, elementCounts, type Host, withTwoHosts } from "./two-hosts.ts";
 
-/** A figure on the host with few elements and on the one with many. */
+/** One measurement, taken on hosts with few and with many nftables map elements. */
 export interface PacketCostRow {
   readonly what: string;
-  readonly unit: "a second" | "µs";
-  /** Medians of all rounds. */
+  readonly unit: "per second" | "µs";
+  /** Medians across rounds. */
   readonly figures: Readonly<Record<ElementCount, number>>;
-  /** How many times as much a packet costs with many elements; the median of what each round found. */
+  /** Per-packet cost with many elements relative to few: the median of the per-round ratios. */
   readonly cost: number;
 }
 
@@ -29,14 +29,14 @@ const rates: readonly (readonly [what: string, measure: (path: Path) => Promise<
   ["UDP round trips, 32 at a time", roundTripRate],
 ];
 
-/** How long a rate is measured, seconds. */
+/** Duration of each rate measurement. */
 const seconds = 2;
-/** Single datagrams take so little time that many more rounds are worth it. */
+/** Round multipliers. Timing single datagrams is cheap, so many more rounds are run. */
 const [firstRounds, knownRounds] = [10, 100];
 
-/** What a packet costs by way of either host, in turn. */
+/** Compares per-packet cost on hosts with 10 and 10,000 published ports. */
 export async function packetCost(rounds: number): Promise<readonly PacketCostRow[]> {
-  for (const name of ["ip", "wrk", "conntrack"]) findProgram(name); // before the minutes that it takes
+  for (const name of ["ip", "wrk", "conntrack"]) findProgram(name); // fail fast: the run takes minutes
   return withTwoHosts(async (hosts) => {
     const rows: PacketCostRow[] = [];
     for (const way of ["published", "outward"] as const) {
@@ -46,7 +46,7 @@ export async function packetCost(rounds: number): Promise<readonly PacketCostRow
           await runProgram(netns.path, "conntrack", ["--flush"]);
           return measure(ways[way]);
         });
-        rows.push(rowOf(`${what}, ${wayNames[way]}`, "a second", found));
+        rows.push(rowOf(`${what}, ${wayNames[way]}`, "per second", found));
       }
     }
     return rows;
@@ -76,10 +76,10 @@ async function datagramRows(
   }
 }
 
-/** The figures of one round. */
+/** One round's results, by element count. */
 type Round = Readonly<Record<ElementCount, number>>;
 
-/** Measures each host so many times, after one round that is not counted. Every second round goes backwards. */
+/** Measures each host `rounds` times after a warm-up round, reversing the order after each round. */
 async function byTurns(
   hosts: readonly Host[],
   rounds: number,

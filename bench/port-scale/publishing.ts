@@ -5,7 +5,6 @@ import { withNetns } from "../../test/netns-fixture.ts";
 import { quantile } from "../measure.ts";
 import { BenchController } from "./bench-controller.ts";
 
-/** One figure of many published ports. */
 export interface PortScaleFigure {
   readonly what: string;
   readonly unit: "ms" | "MB";
@@ -14,13 +13,13 @@ export interface PortScaleFigure {
 
 const sandboxes = 500;
 const portsEach = 10;
-/** Where the host's published ports begin. */
+/** First host port to publish. */
 const firstPort = 10_000;
 
 setFlagsFromString("--expose-gc");
 const collectGarbage: () => void = runInNewContext("gc");
 
-/** What publishing, restarting and deleting take with many ports, on a dual-stack network of a host of its own. */
+/** Times publishing, restart and deletion with many ports, on a dual-stack network. */
 export function publishing(rounds: number): Promise<readonly PortScaleFigure[]> {
   return withNetns(["host"], async ({ host }) => {
     host.exec("ip", "link", "set", "lo", "up");
@@ -36,7 +35,7 @@ export function publishing(rounds: number): Promise<readonly PortScaleFigure[]> 
   });
 }
 
-/** A sandbox with 1,000 ports and one without by turns, after a turn that is not counted. */
+/** Alternates between creating a sandbox with 1,000 ports and with none, after a warm-up round. */
 async function thousandPorts(
   controller: Controller,
   network: Network,
@@ -58,9 +57,9 @@ async function thousandPorts(
     }
   const [without, withPorts] = [median(plain), median(published)];
   return [
-    { what: "make a sandbox", unit: "ms", figure: without },
-    { what: "make one with 1,000 published ports", unit: "ms", figure: withPorts },
-    { what: "  of it for the ports", unit: "ms", figure: withPorts - without },
+    { what: "create a sandbox", unit: "ms", figure: without },
+    { what: "create one with 1,000 published ports", unit: "ms", figure: withPorts },
+    { what: "  time spent on ports", unit: "ms", figure: withPorts - without },
   ];
 }
 
@@ -92,7 +91,7 @@ async function manySandboxes(
   const total = times.reduce((sum, time) => sum + time, 0);
   const many = `${sandboxes} sandboxes with ${portsEach} ports each`;
   return [
-    { what: `make ${many}`, unit: "ms", figure: total },
+    { what: `create ${many}`, unit: "ms", figure: total },
     { what: "  each, the first 50", unit: "ms", figure: median(times.slice(0, 50)) },
     { what: "  each, the last 50", unit: "ms", figure: median(times.slice(-50)) },
     { what: `open a controller again, with ${many}`, unit: "ms", figure: restart },
@@ -104,7 +103,7 @@ async function manySandboxes(
   ];
 }
 
-/** So many ports, each to the same port of the sandbox, as Docker writes them. */
+/** Returns a Docker-style range that maps `count` host ports to the same container ports. */
 function range(first: number, count: number): string {
   const ports = `${firstPort + first}-${firstPort + first + count - 1}`;
   return `${ports}:${ports}`;
@@ -120,7 +119,7 @@ function median(samples: readonly number[]): number {
   return quantile(samples, 0.5);
 }
 
-/** Resident memory of this process once what is garbage was collected. */
+/** Returns this process's RSS after garbage collection. */
 function residentMegabytes(): number {
   for (let i = 0; i < 3; i++) collectGarbage();
   return process.memoryUsage().rss / 1e6;

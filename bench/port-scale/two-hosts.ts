@@ -7,30 +7,29 @@ import { startWebServer, webPort } from "../peers/traffic.ts";
 import { weftPeer } from "../peers/weft-peer.ts";
 import { type DatagramWay, firstSink, knownSink } from "./datagram-cost.ts";
 
-/** How many elements the maps of the two hosts have. */
+/** Number of nftables map elements (published ports) on each of the two hosts. */
 export const elementCounts = [10, 10_000] as const;
 
-/** One of them. */
 export type ElementCount = (typeof elementCounts)[number];
 
 const everyAddress = "0.0.0.0";
 
-/** The port of the server that sends every datagram back. */
+/** Port of the UDP echo server. */
 export const echoPort = 5300;
 
-/** A host that has so many elements in its maps, and the ways that are measured there. */
+/** A host with `count` published ports, and the paths to measure through it. */
 export interface Host {
   readonly count: ElementCount;
   readonly netns: TestNetns;
   readonly ways: {
-    /** From a neighbour through a published port. */
+    /** Ingress from an external host through a published port. */
     readonly published: DatagramWay;
-    /** From a sandbox to a neighbour: no element of the maps is about it. */
+    /** Egress from a sandbox to an external host. Matches no port map element. */
     readonly outward: DatagramWay;
   };
 }
 
-/** Runs `work` with two hosts that differ in the number of published ports alone, and one neighbour of both. */
+/** Runs `work` with one client and two hosts that differ only in their number of published ports. */
 export function withTwoHosts<T>(work: (hosts: readonly Host[]) => Promise<T>): Promise<T> {
   return withNetns(["client", "few", "many"], async ({ client, few, many }) => {
     for (const one of [client, few, many]) one.exec("ip", "link", "set", "lo", "up");
@@ -48,7 +47,7 @@ export function withTwoHosts<T>(work: (hosts: readonly Host[]) => Promise<T>): P
   });
 }
 
-/** A host with servers at published ports and so many ports published in all, on a wire of its own to the client. */
+/** Creates a host with servers, `count` published ports in total, and a direct link to the client. */
 async function addHost(
   client: TestNetns,
   netns: TestNetns,
@@ -66,7 +65,7 @@ async function addHost(
     `${webPort}:${webPort}`,
     ...[echoPort, firstSink, knownSink].map((port) => `${port}:${port}/udp`),
   ];
-  // IPv4 alone: one socket a port.
+  // IPv4 only, so that each port uses one socket.
   const others = `20000-${20_000 + count - own.length - 1}`;
   await peer.startContainer("others", network, [`0.0.0.0:${others}:${others}`]);
   const ports = own.map((port) => `0.0.0.0:${port}`);

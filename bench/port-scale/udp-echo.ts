@@ -1,4 +1,4 @@
-/** A program: answers each datagram to the port in its argument with itself. */
+/** UDP echo server. Takes the port as its only argument. */
 import { createSocket } from "node:dgram";
 
 const socket = createSocket("udp4");

@@ -1,12 +1,9 @@
-/**
- * A program: sends datagrams to an address and a port and sends each again when it comes back, for so many
- * seconds. Prints how many came back in a second.
- */
+/** UDP echo client that prints round trips per second. Arguments: address, port, seconds. */
 import { createSocket } from "node:dgram";
 
 const [address = "", port = "", seconds = ""] = process.argv.slice(2);
 const inFlight = 32;
-/** How often it looks whether any came back, ms: those that were lost are replaced then. */
+/** If no reply arrives within this interval, the in-flight datagrams are presumed lost and resent. */
 const patienceMs = 100;
 
 const socket = createSocket("udp4");

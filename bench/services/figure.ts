@@ -1,16 +1,16 @@
 import { quantile } from "../measure.ts";
 
-/** A median, perhaps beside the median of a peer that took turns with it. */
+/** A median, optionally with the median of a baseline measured in the same rounds. */
 export interface ServiceFigure {
   readonly work: string;
-  readonly unit: "s" | "ms" | "µs" | "a second";
+  readonly unit: "s" | "ms" | "µs" | "per second";
   readonly median: number;
   readonly beside?: number;
-  /** The median of each turn's ratio. The machine's speed changes less within a turn than between turns. */
+  /** Median of the per-round ratios. Machine speed varies less within a round than between rounds. */
   readonly ratio?: number;
 }
 
-/** Returns the figure of samples, and of the peer's samples from the same turns. */
+/** Summarizes samples, optionally against baseline samples from the same rounds. */
 export function figureOf(
   work: string,
   unit: ServiceFigure["unit"],
@@ -23,7 +23,7 @@ export function figureOf(
   return { ...figure, beside: quantile(peer, 0.5), ratio: quantile(ratios, 0.5) };
 }
 
-/** Measures two peers in turn, and returns the samples of each. Each peer begins every second turn. */
+/** Measures two subjects in each round, alternating which goes first. Returns each one's samples. */
 export async function inTurns<Peer, Sample>(
   turns: number,
   peers: readonly [Peer, Peer],
@@ -36,14 +36,13 @@ export async function inTurns<Peer, Sample>(
   return samples;
 }
 
-/** Returns the figures as lines. */
 export function servicesTable(figures: readonly ServiceFigure[]): readonly string[] {
   if (figures.length === 0) return [];
   const line = (work: string, ...cells: readonly string[]) =>
-    work.padEnd(66) + cells.map((cell) => cell.padStart(10)).join("");
+    work.padEnd(66) + cells.map((cell) => cell.padStart(11)).join("");
   const text = (value: number | undefined) => value?.toFixed(value < 100 ? 2 : 0) ?? "";
   return [
-    line("services", "", "median", "beside", "ratio"),
+    line("services", "", "median", "baseline", "ratio"),
     ...figures.map(({ work, unit, median, beside, ratio }) =>
       line(work, unit, ...[median, beside, ratio].map(text)),
     ),

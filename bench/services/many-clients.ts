@@ -3,7 +3,7 @@ import { bindUdp, closed } from "../../test/ports/netns-sockets.ts";
 import { figureOf, type ServiceFigure } from "./figure.ts";
 import { addMember, type Member, measured, setServices, withServiceHost } from "./service-host.ts";
 
-/** Measures how long the change of one of three tasks takes to reach 200 sandboxes. */
+/** Measures how long a backend change in a three-task service takes to reach 200 sandboxes. */
 export function manyClientsFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   return withServiceHost(async (host) => {
     const weigh = ({ endpoint }: Member, weight: number) =>
@@ -23,7 +23,7 @@ export function manyClientsFigures(rounds: number): Promise<readonly ServiceFigu
     return [
       figureOf("a new task reaches 200 sandboxes", "ms", added),
       figureOf("a draining task leaves 200 sandboxes", "ms", drained),
-      figureOf("200 sandboxes forget their flows to a dead task", "ms", forgotten),
+      figureOf("200 sandboxes flush their flows to a dead task", "ms", forgotten),
     ];
   });
 }
@@ -34,7 +34,7 @@ async function msOf(work: () => Promise<void>): Promise<number> {
   return performance.now() - start;
 }
 
-/** weft does not search a sandbox that has no flows, so idle clients would make it look too fast. */
+/** weft skips the conntrack scan for sandboxes with no flows, so idle clients would skew the result. */
 async function beginFlow({ netns, address }: Member): Promise<void> {
   const socket = await bindUdp(placeAt("client", netns), address);
   await new Promise((resolve) => socket.send("hello", 9, measured.vip, resolve));

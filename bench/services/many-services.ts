@@ -2,7 +2,7 @@ import { DatagramSender } from "../port-scale/datagram-cost.ts";
 import { figureOf, inTurns, type ServiceFigure } from "./figure.ts";
 import { addMember, measured, type ServiceHost, setServices, withServiceHost } from "./service-host.ts";
 
-/** Measures packets and new sandboxes on a host with 1,000 services, beside a host with one service. */
+/** Compares per-packet cost and sandbox creation time with 1,000 services versus one. */
 export function manyServicesFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   return withServiceHost((many) =>
     withServiceHost(async (one) => {
@@ -12,9 +12,9 @@ export function manyServicesFigures(rounds: number): Promise<readonly ServiceFig
         const first = await inTurns(8 * rounds, senders, (sender) => sender.first());
         const created = await inTurns(2 * rounds, [many, one], timeNewSandbox);
         return [
-          figureOf("a packet of a known flow with 1,000 services, beside 1", "µs", ...known),
-          figureOf("the first packet of a flow with 1,000 services, beside 1", "µs", ...first),
-          figureOf("a new sandbox with 1,000 services, beside 1", "ms", ...created),
+          figureOf("a packet of a known flow with 1,000 services, vs. 1", "µs", ...known),
+          figureOf("the first packet of a flow with 1,000 services, vs. 1", "µs", ...first),
+          figureOf("a new sandbox with 1,000 services, vs. 1", "ms", ...created),
         ];
       } finally {
         for (const sender of senders) sender.close();
@@ -28,7 +28,7 @@ async function openSender(host: ServiceHost, services: number): Promise<Datagram
   await setServices(host, services);
   await task.endpoint.setBackend({ service: measured.service, weight: 1 });
   return DatagramSender.open({
-    host: client.netns, // the client's own namespace translates
+    host: client.netns, // NAT happens in the client namespace
     client: client.netns,
     from: client.address,
     address: measured.vip,

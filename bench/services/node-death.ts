@@ -8,19 +8,22 @@ import { placeAt } from "../../test/place.ts";
 import { makeBusyboxRoot } from "../../test/runtime/busybox-root.ts";
 import { figureOf, type ServiceFigure } from "./figure.ts";
 
-/** The pause between two requests, and the time after which a request has failed, in ms. */
+/** Request interval and request timeout. */
 const [pauseMs, patienceMs] = [25, 900];
-/** Failures have stopped when no request has failed for this many ms. */
+/** The service counts as recovered once no request has failed for this long. */
 const quietMs = 3000;
 const limitMs = 60_000;
 
-/** Seconds since the cut. */
+/** Recovery times, in seconds since the partition. */
 interface Recovery {
   readonly lastFailure: number;
   readonly replaced: number;
 }
 
-/** Cuts a node with one of three tasks from the other nodes, while a client asks their published port. Each death has a new lab. */
+/**
+ * Partitions a node running one of three tasks while a client polls the service's published port. Each run
+ * uses a fresh lab.
+ */
 export async function nodeDeathFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   const deaths: Recovery[] = [];
   while (deaths.length < Math.ceil(rounds / 2)) {
@@ -58,13 +61,13 @@ async function cutNode(lab: TestLab): Promise<Recovery> {
   const tasks = new Set<string>();
   for (const node of [one, two]) {
     tasks.clear();
-    await until(`three tasks answer through ${node.name}`, async () => {
+    await until(`all three tasks respond via ${node.name}`, async () => {
       const task = await request(node);
       return task !== undefined && tasks.add(task).size === 3;
     });
   }
 
-  // The clock starts before the commands, so the figures include their time.
+  // The clock starts before the `lab cut` commands, so the results include their run time.
   const start = performance.now();
   const now = () => performance.now() - start;
   for (const { name } of [one, two]) await lab.ok("cut", name, "node3");

@@ -5,7 +5,7 @@ import { figureOf, inTurns, type ServiceFigure } from "./figure.ts";
 import { load, type Way } from "./requests.ts";
 import { addMember, type ServiceHost, withServiceHost } from "./service-host.ts";
 
-/** Closes both ends by `count` rules. The rule that allows the requests comes last. */
+/** Builds ingress and egress policies with `count` rules in total. The matching rule comes last. */
 function policiesOf(network: string, count: number): readonly Policy[] {
   const others = Array.from({ length: count - 2 }, (_, at) => ({
     from: [{ cidr: `172.16.${at >> 8}.${at & 255}` }],
@@ -23,7 +23,7 @@ function policiesOf(network: string, count: number): readonly Policy[] {
   ];
 }
 
-/** Measures requests to a real server with and without policies, and how long a change of the policies takes. */
+/** Measures HTTP throughput with and without network policies, and the latency of policy updates. */
 export async function policyFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   const traffic = await withServiceHost((plain) =>
     withServiceHost((host) => trafficFigures(plain, host, rounds)),
@@ -31,7 +31,7 @@ export async function policyFigures(rounds: number): Promise<readonly ServiceFig
   return [...traffic, ...(await withServiceHost((host) => changeFigures(host, rounds)))];
 }
 
-/** The host `plain` has no policy at all. */
+/** `plain` is the baseline host, with no policies. */
 async function trafficFigures(
   plain: ServiceHost,
   host: ServiceHost,
@@ -49,7 +49,7 @@ async function trafficFigures(
   };
   try {
     const ways = {
-      "no policy, beside networks with some": await wayOn(host, "none"),
+      "policies only on other networks": await wayOn(host, "none"),
       "only br_netfilter and conntrack": await wayOn(host, "audited"),
       "10 rules": await wayOn(host, "few"),
       "10,000 rules": await wayOn(host, "many"),
@@ -68,14 +68,14 @@ async function trafficFigures(
       ["close", "new connections"],
     ] as const)
       for (const [name, way] of Object.entries(ways)) {
-        // A client that has just closed thousands of connections is short of ports, so each comparison gets a new one.
+        // Use a fresh client each time: closing thousands of connections depletes its ephemeral ports.
         const before = await wayOn(plain, `none${figures.length}`);
         const [own, peer] = await inTurns(
           connection === "close" ? 4 : 4 * rounds,
           [way, before],
           async (one) => (await load(one, connection)).rate,
         );
-        figures.push(figureOf(`${work} with ${name}`, "a second", own, peer));
+        figures.push(figureOf(`${work} with ${name}`, "per second", own, peer));
       }
     return figures;
   } finally {
@@ -117,13 +117,8 @@ async function changeFigures(host: ServiceHost, rounds: number): Promise<readonl
   const closing = await repeated((turn) => set({ ...all, [turn % 2 === 0 ? "egress" : "ingress"]: [] }));
   return [
     figureOf("1,000 endpoints: a new rule for all", "ms", rule),
-    figureOf("1,000 endpoints: all close in the other direction", "ms", closing),
+    figureOf("1,000 endpoints: switch the isolated direction", "ms", closing),
     figureOf("1,000 endpoints: the network's first policy", "ms", first),
-    figureOf(
-      "1,000 endpoints: one more, beside the same without a policy",
-      "ms",
-      await repeated(start),
-      without,
-    ),
+    figureOf("1,000 endpoints: add one, vs. no policy", "ms", await repeated(start), without),
   ];
 }

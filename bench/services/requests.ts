@@ -3,13 +3,13 @@ import { startWebServer, webPort } from "../peers/traffic.ts";
 import { figureOf, inTurns, type ServiceFigure } from "./figure.ts";
 import { addMember, measured, setServices, withServiceHost } from "./service-host.ts";
 
-/** Measures HTTP requests through a VIP, beside requests straight to the service's only task. */
+/** Compares HTTP requests through a VIP with direct requests to the service's only task. */
 export function requestFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   return withServiceHost(async (host) => {
     await setServices(host, 1);
     const task = await addMember(host, "task");
     await task.endpoint.setBackend({ service: measured.service, weight: 1 });
-    // Each way has its own client, so that it does not meet the other way's closed connections.
+    // Use a separate client per path, so neither is affected by the other's closed connections.
     const ways = [
       { client: (await addMember(host, "by-vip")).netns, address: measured.vip },
       { client: (await addMember(host, "direct")).netns, address: task.address },
@@ -21,9 +21,9 @@ export function requestFigures(rounds: number): Promise<readonly ServiceFigure[]
       const column = ([vip, direct]: typeof kept, key: keyof Load) =>
         [vip.map((one) => one[key]), direct.map((one) => one[key])] as const;
       return [
-        figureOf("requests through a VIP, beside direct ones", "a second", ...column(kept, "rate")),
-        figureOf("their 99th percentile", "ms", ...column(kept, "p99Ms")),
-        figureOf("new connections through a VIP, beside direct ones", "a second", ...column(closed, "rate")),
+        figureOf("requests through a VIP, vs. direct", "per second", ...column(kept, "rate")),
+        figureOf("p99 request latency", "ms", ...column(kept, "p99Ms")),
+        figureOf("new connections through a VIP, vs. direct", "per second", ...column(closed, "rate")),
       ];
     } finally {
       await server.stop();
@@ -41,7 +41,7 @@ export interface Load {
   readonly p99Ms: number;
 }
 
-/** Sends requests for a second. */
+/** Runs wrk for one second. */
 export async function load({ client, address }: Way, connection: "keep-alive" | "close"): Promise<Load> {
   const options = ["--threads", "1", "--connections", "32", "--duration", "1s", "--latency"];
   const request = ["--header", `Connection: ${connection}`, `http://${address}:${webPort}/`];

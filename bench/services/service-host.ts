@@ -4,13 +4,13 @@ import type { Controller, Endpoint, Network, Sandbox } from "../../src/index.ts"
 import { withNetns } from "../../test/netns-fixture.ts";
 import { BenchController } from "../port-scale/bench-controller.ts";
 
-/** A host with one bridge network. No tunnel adds its cost, so the cost of a VIP shows most clearly. */
+/** A host with one bridge network, so that tunnel overhead doesn't mask the cost of a VIP. */
 export interface ServiceHost {
   readonly controller: Controller;
   readonly network: Network;
 }
 
-/** A sandbox on the host's network. */
+/** A sandbox attached to the benchmark network. */
 export interface Member {
   readonly sandbox: Sandbox;
   readonly endpoint: Endpoint;
@@ -18,7 +18,7 @@ export interface Member {
   readonly address: string;
 }
 
-/** Runs `work` with a host in a namespace of its own. */
+/** Runs `work` with a host in a fresh namespace. */
 export function withServiceHost<T>(work: (host: ServiceHost) => Promise<T>): Promise<T> {
   return withNetns(1, async ([netns]) => {
     const bench = new BenchController(netns.path);
@@ -32,7 +32,7 @@ export function withServiceHost<T>(work: (host: ServiceHost) => Promise<T>): Pro
   });
 }
 
-/** Creates a sandbox on the host's network. */
+/** Creates a sandbox on the benchmark network. */
 export async function addMember({ controller, network }: ServiceHost, name: string): Promise<Member> {
   const sandbox = await controller.createSandbox(name, { endpoints: [{ network }] });
   const [endpoint] = sandbox.endpoints();
@@ -43,13 +43,13 @@ export async function addMember({ controller, network }: ServiceHost, name: stri
 
 const idOf = (number: number) => number.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 const addressOf = (number: number) => parseAddress(`10.5.${100 + (number >> 8)}.${number & 255}`);
-/** The number of tasks that each other service has. */
+/** Number of tasks per filler service. */
 const replicas = 3;
 
-/** The service that is measured. The bench gives it its tasks. */
+/** The service under test. Each benchmark adds its own backends. */
 export const measured = { service: idOf(0), vip: addressOf(0) } as const;
 
-/** Gives the network `count` services: the measured service, and others whose tasks the host has only heard of. */
+/** Configures `count` services: the one under test, plus fillers with simulated remote tasks. */
 export async function setServices({ controller, network }: ServiceHost, count: number): Promise<void> {
   const services = Array.from(
     { length: count },

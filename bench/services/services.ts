@@ -13,10 +13,10 @@ const benches = {
   "node-death": nodeDeathFigures,
 } as const;
 
-/** The names by which `--only` chooses the benches of services. */
+/** Names of the service benchmarks, as passed to `--only`. */
 export const serviceParts: readonly string[] = Object.keys(benches);
 
-/** Runs the chosen benches of services. */
+/** Runs the selected service benchmarks. */
 export async function serviceFigures(
   parts: ReadonlySet<string>,
   rounds: number,

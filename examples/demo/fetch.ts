@@ -1,4 +1,4 @@
-// Fetches URLs and prints what came: node fetch.js TIMEOUT_MS URL...
+// Fetches URLs and prints the responses. Usage: node fetch.js TIMEOUT_MS URL...
 import { setTimeout as delay } from "node:timers/promises";
 
 const [timeoutMs = "2000", ...urls] = process.argv.slice(2);
@@ -10,10 +10,10 @@ for (const url of urls) {
     process.exitCode = 1;
   }
 }
-// A connection that was given up would keep the program waiting for ten seconds more.
+// An aborted connection would otherwise keep the process alive for another ten seconds.
 process.exit();
 
-/** A server that has only just been started is waited for. */
+/** Retries on ECONNREFUSED, since the server may still be starting. */
 async function fetchText(url: string, signal: AbortSignal): Promise<string> {
   for (;;) {
     try {
@@ -26,7 +26,7 @@ async function fetchText(url: string, signal: AbortSignal): Promise<string> {
   }
 }
 
-/** fetch() wraps what really happened. */
+/** Unwraps the underlying error, which fetch() stores in `cause`. */
 function causeOf(error: unknown): Error {
   if (!(error instanceof Error)) return new Error(String(error));
   return error.cause instanceof Error ? error.cause : error;

@@ -1,15 +1,16 @@
-// A small shop with steady traffic, for a look at the map. It needs no images: each container is a few lines for this machine's Node.
+// A sample web shop that generates steady traffic for the live map. It needs no images: each container runs a
+// short script with the host's Node.js.
 import type { Shell } from "./shell.ts";
 
-/** Returns the end of a command line that runs a script. The nodes of a lab do not see files of the repository below /tmp. */
+/** Returns arguments that run an inline script. Lab nodes can't see a repository under /tmp. */
 function running(script: string): readonly string[] {
   return ["--rootfs", "/", process.execPath, "-e", script];
 }
 
-/** Each request has its own connection, so the services' virtual IPs spread them. */
+/** Opens a new connection per request, so that the service VIPs load-balance every request. */
 const get = `(url) => http.get(url, { agent: false, signal: AbortSignal.timeout(900) }, (answer) => answer.resume()).on("error", () => {})`;
 
-/** A server that answers with so many bytes, and asks its backends for each request. */
+/** A server that calls its backends on each request and responds with `bytes` bytes. */
 function server(port: number, bytes: number, ...backends: readonly string[]): readonly string[] {
   const ask = backends.length === 0 ? "" : `${JSON.stringify(backends)}.map(${get}); `;
   return running(
@@ -24,7 +25,10 @@ function client(everyMs: number, url: string): readonly string[] {
 const policy =
   "{ name: db, network: back, select: { service: db }, ingress: [{ from: [{ service: app }], ports: [5432] }] }";
 
-/** Creates a lab in which a visitor uses the shop, and a policy keeps a report from the database. After an error, the new lab is gone. */
+/**
+ * Creates a lab running the shop, a visitor, and a reporting job that a network policy blocks from the
+ * database. Removes the lab on failure.
+ */
 export async function openLabShop(host: Shell): Promise<void> {
   const on = (node: string, line: string, last: readonly string[] = []) =>
     host.weft(["lab", "exec", node, "weft", ...line.split(" "), ...last]);
@@ -45,7 +49,7 @@ export async function openLabShop(host: Shell): Promise<void> {
     await on("node2", "run -d --name visitor --network front", client(300, "http://proxy"));
     await on("node3", "run -d --name report --network back", client(2000, "http://db:5432"));
   } catch (error) {
-    await host.weft(["lab", "down"]).catch(() => {}); // the reader needs the first error
+    await host.weft(["lab", "down"]).catch(() => {}); // don't mask the original error
     throw error;
   }
 }

@@ -1,4 +1,4 @@
-// Types lines for the demo: runs a command in a namespace, and prints it, how long it took and what it printed.
+// Runs demo commands in a network namespace, printing each one with its duration and output.
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { once } from "node:events";
 import type { Readable } from "node:stream";
@@ -6,46 +6,45 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { inNetnsAt } from "../../src/kernel/netlink/index.ts";
 
-/** The path of the command `weft` in this clone. */
+/** Path to the `weft` CLI in this checkout. */
 export const weftProgram = fileURLToPath(new URL("../../bundle/main.cjs", import.meta.url));
-/** Where the programs are that the demo runs. */
+/** Directory containing the demo scripts. */
 const folder = fileURLToPath(new URL(".", import.meta.url));
 
-/** What a line did. */
 interface Outcome {
   readonly status: number;
-  /** Standard output, and standard error behind it. */
+  /** stdout followed by stderr. */
   readonly output: string;
 }
 
-/** A shell at some place: the host, or the outside. */
+/** A shell on either the demo host or the external host. */
 export class Shell {
   readonly #netns: string;
   readonly #prompt: string;
   readonly #env: NodeJS.ProcessEnv;
 
-  /** `netns` is the namespace that commands are born in. */
+  /** `netns` is the namespace that commands run in. */
   constructor(netns: string, prompt: string, env: Readonly<Record<string, string>> = {}) {
     this.#netns = netns;
     this.#prompt = prompt;
     this.#env = { ...process.env, ...env };
   }
 
-  /** Runs `weft`, and throws unless it ends as it should: with 0, or with the `status` that was named. */
+  /** Runs `weft`. Throws unless the exit code equals `status` (default 0). */
   weft(words: readonly string[], { status = 0 } = {}): Promise<string> {
     return this.#type(["weft", ...words], [process.execPath, weftProgram, ...words], status);
   }
 
-  /** Runs any command, with the same words. */
+  /** Like {@link weft}, but runs an arbitrary command. */
   run(words: readonly string[], { status = 0 } = {}): Promise<string> {
     return this.#type(words, words, status);
   }
 
-  /** Starts a command that goes on, without a word. */
+  /** Starts a background process and discards its output. */
   start(words: readonly string[]): { readonly end: () => Promise<void> } {
     const child = this.#spawn(words, "ignore");
     const closed = once(child, "close");
-    closed.catch(() => {}); // whoever needs it finds that it is not there
+    closed.catch(() => {}); // a spawn failure surfaces in end()
     return {
       end: async () => {
         child.kill();
@@ -85,7 +84,7 @@ async function textOf(stream: Readable | null): Promise<string> {
   return stream === null ? "" : text(stream);
 }
 
-/** A word as a shell would have to be given it. */
+/** Quotes an argument for display as part of a shell command. */
 function quoted(word: string): string {
   return /^[\w@%+=:,./[\]-]+$/.test(word) ? word : `'${word}'`;
 }

@@ -1,4 +1,4 @@
-// The stage of the demo: a throw-away host namespace, joined by a veth pair to a namespace "outside".
+// The demo environment: a throwaway host namespace, linked to an "outside" namespace by a veth pair.
 import { closeSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -17,24 +17,23 @@ import {
 
 const { addAddress, changeLink, createLink, IFA_F_NODAD } = rtnetlink;
 
-/** Addresses of the link between the host and the outside (RFC 5737 and RFC 3849 documentation prefixes). */
+/** Uplink addresses, from the RFC 5737 and RFC 3849 documentation prefixes. */
 const hostAddresses = ["192.0.2.1/24", "2001:db8::1/64"].map(parseInterfaceAddress);
 const outsideAddresses = ["192.0.2.2/24", "2001:db8::2/64"].map(parseInterfaceAddress);
 
-/** Where the demo plays. */
 export interface Stage {
-  /** A folder that goes with the stage. */
+  /** Temporary directory, deleted on teardown. */
   readonly folder: string;
-  /** Below it, not made yet, one for the records. */
+  /** State directory under `folder`. Not created yet. */
   readonly root: string;
   /** Paths of the two namespaces. */
   readonly host: string;
   readonly outside: string;
-  /** Takes everything down again; calling it twice does no harm. */
+  /** Tears everything down. Idempotent. */
   strike(): void;
 }
 
-/** Makes the namespaces and the link between them. */
+/** Creates the namespaces and the link between them. */
 export function buildStage(): Stage {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), "weft-demo-")));
   const run = join(folder, "netns");

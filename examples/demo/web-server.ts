@@ -1,4 +1,4 @@
-// A web server that tells who asked: node web-server.js PORT GREETING
+// A web server that replies with the client's address. Usage: node web-server.js PORT GREETING
 import { createServer } from "node:http";
 
 const [port = "80", greeting = "hello"] = process.argv.slice(2);
@@ -7,5 +7,5 @@ const server = createServer((request, response) => {
 });
 server.listen(Number(port), "::", () => console.log("listening"));
 
-// The first process of a PID namespace is not ended by a signal that it does not handle.
+// PID 1 in a PID namespace ignores SIGTERM unless it installs a handler.
 process.on("SIGTERM", () => process.exit(0));

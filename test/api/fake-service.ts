@@ -33,13 +33,13 @@ import {
   type VolumeOperations,
 } from "../../src/api/index.ts";
 
-/** Secrets and configs have the same operations. Here each has the name of its route. */
+/** Secrets and configs share an interface, so their operations are keyed by route name here. */
 type SecretAndConfigOperations = Record<"createSecret" | "createConfig", SecretOperations["create"]> &
   Record<"secrets" | "configs", SecretOperations["list"]> &
   Record<"secret" | "config", SecretOperations["inspect"]> &
   Record<"removeSecret" | "removeConfig", SecretOperations["remove"]>;
 
-/** The operations of all parts of a {@link HostService}. */
+/** Every {@link HostService} operation, flattened into one type. */
 export type AllOperations = HostOperations &
   NetworkOperations &
   PolicyOperations &
@@ -67,7 +67,7 @@ const samplePolicy: PolicyInfo = {
   },
 };
 
-/** A flow that a policy has allowed. */
+/** A flow allowed by a network policy. */
 export const sampleFlow: Flow = {
   Type: "flow",
   Time: "2026-11-21T16:07:06.123Z",
@@ -89,7 +89,7 @@ export const sampleFlow: Flow = {
   Bytes: 2048,
 };
 
-/** A probe that a firewall has dropped. */
+/** A trace whose probe was dropped by a firewall. */
 const sampleTrace: Trace = {
   Reachable: false,
   Cause: "firewall",
@@ -124,10 +124,10 @@ const sampleTrace: Trace = {
   OtherFindings: ["db listens on 127.0.0.1:5432 only."],
 };
 
-/** One call of an operation: the method and its arguments, without signals. */
+/** A recorded call: the method name and its arguments, minus any AbortSignal. */
 export type Call = readonly [method: string, ...given: unknown[]];
 
-/** A service that returns samples and records its calls. */
+/** A service that returns canned data and records its calls. */
 export interface FakeService {
   readonly service: HostService;
   readonly calls: Call[];
@@ -315,7 +315,7 @@ export const sampleTask: Task = {
   Changed: time,
 };
 
-/** A token that looks like a real one, so that a test can search for it. */
+/** A realistic join token that tests can search output for. */
 export const sampleToken = `WEFT-1-${"5d".repeat(25)}-04789-${"s3cre".repeat(5)}`;
 
 export function sampleEvent(number: number): Event {
@@ -328,7 +328,7 @@ export function sampleEvent(number: number): Event {
   };
 }
 
-/** Creates a service that returns samples. `own` replaces single methods. */
+/** Creates a service that returns canned data. `own` replaces individual methods. */
 export function fakeService(own: Partial<AllOperations> = {}): FakeService {
   const calls: Call[] = [];
   const samples: AllOperations = {
@@ -551,7 +551,6 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
   return { service, calls };
 }
 
-/** Yields the items one after the other. */
 export async function* inTurn<T>(items: Iterable<T>): AsyncGenerator<T> {
   yield* items;
 }
@@ -575,14 +574,14 @@ function withoutSignal(value: unknown): unknown {
   return rest;
 }
 
-/** Collects all items of a stream. */
+/** Collects an async iterable into an array. */
 export async function everythingOf<T>(stream: AsyncIterable<T>): Promise<T[]> {
   const items: T[] = [];
   for await (const item of stream) items.push(item);
   return items;
 }
 
-/** An endpoint with addresses of both families. */
+/** A dual-stack endpoint. */
 export const sampleEndpoint: ContainerEndpoint = {
   NetworkID: "2e".repeat(32),
   EndpointID: "3d".repeat(32),

@@ -7,14 +7,13 @@ import path from "node:path";
 import { WeftClient } from "../../src/api/client/index.ts";
 import { type HostService, type HttpOptions, type HttpServer, serveHttp } from "../../src/api/index.ts";
 
-/** A line of the server's log. */
 export interface LogLine {
   readonly level: "debug" | "error";
   readonly fields: Readonly<Record<string, unknown>>;
   readonly message: string;
 }
 
-/** A server with its own socket for one test. */
+/** A per-test server on its own socket. */
 export interface TestServer {
   readonly socketPath: string;
   readonly server: HttpServer;
@@ -22,7 +21,6 @@ export interface TestServer {
   readonly log: LogLine[];
 }
 
-/** The answer to a raw request. */
 export interface RawAnswer {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
@@ -57,14 +55,14 @@ export async function withFolder(test: (folder: string) => Promise<void>): Promi
   }
 }
 
-/** Creates a log that keeps its lines. */
+/** Creates a logger that appends to `lines`. */
 export function logTo(lines: LogLine[]): HttpOptions["log"] {
   const write = (level: LogLine["level"]) => (fields: LogLine["fields"], message: string) =>
     void lines.push({ level, fields, message });
   return { debug: write("debug"), error: write("error") };
 }
 
-/** Sends a request with Node's own client, with any headers and any body. */
+/** Sends a request with arbitrary headers and body using node:http. */
 export function ask(
   socketPath: string,
   method: string,
@@ -101,20 +99,20 @@ export function ask(
   });
 }
 
-/** Returns everything that arrives on `socket` until the other side closes. */
+/** Reads from `socket` until the peer closes it. */
 export function allOf(socket: net.Socket): Promise<string> {
   return new Promise((resolve) => {
     let text = "";
     socket.on("data", (chunk) => {
       text += chunk;
     });
-    socket.on("error", () => {}); // a reset after the answer
+    socket.on("error", () => {}); // ignore a late reset
     socket.on("end", () => resolve(text));
     socket.on("close", () => resolve(text));
   });
 }
 
-/** Opens a connection without HTTP. */
+/** Opens a raw socket connection. */
 export function connectTo(socketPath: string): Promise<net.Socket> {
   return new Promise((resolve, reject) => {
     const socket = net.connect(socketPath);
@@ -123,9 +121,7 @@ export function connectTo(socketPath: string): Promise<net.Socket> {
   });
 }
 
-/**
- * Sends `chunk` repeatedly until an answer arrives, but at most `bytes`. Returns how many bytes the kernel accepted.
- */
+/** Writes `chunk` until a response arrives or `bytes` are sent. Returns the bytes the kernel accepted. */
 export async function sendUntilRefused(
   socket: net.Socket,
   {

@@ -19,14 +19,16 @@ const keys = {
 const found = (filters: Record<string, string[]>) =>
   things.filter(filterBy(filters, keys)).map(({ name }) => name);
 
-suite("filters of lists", () => {
-  test("accept everything if there are none", () => assert.deepEqual(found({}), ["web", "db", "cache"]));
-  test("accept an item that matches one value of a key", () =>
+suite("list filters", () => {
+  test("matches everything when no filters are given", () =>
+    assert.deepEqual(found({}), ["web", "db", "cache"]));
+  test("ORs multiple values for the same key", () =>
     assert.deepEqual(found({ name: ["we", "ca"] }), ["web", "cache"]));
-  test("require a match for every key", () =>
+  test("ANDs filters with different keys", () =>
     assert.deepEqual(found({ name: ["b"], label: ["tier=back"] }), ["db"]));
-  test("require all labels", () => assert.deepEqual(found({ label: ["eu", "tier=front"] }), ["web"]));
-  test("exclude an item that matches a value of a negated key", () => {
+  test("requires every label filter to match", () =>
+    assert.deepEqual(found({ label: ["eu", "tier=front"] }), ["web"]));
+  test("excludes items that match a negated filter", () => {
     assert.deepEqual(found({ "label!": ["tier=front"] }), ["db", "cache"]);
     assert.deepEqual(found({ "label!": ["tier=front", "tier=back"] }), ["cache"]);
     assert.deepEqual(found({ "name!": ["web"], label: ["eu"] }), ["db"]);
@@ -35,19 +37,19 @@ suite("filters of lists", () => {
       /invalid filter "colour!": it should be one of name, label/,
     );
   });
-  test("accept a label by its key", () => assert.deepEqual(found({ label: ["eu"] }), ["web", "db"]));
-  test("accept a label with an empty value", () =>
+  test("matches a label by key alone", () => assert.deepEqual(found({ label: ["eu"] }), ["web", "db"]));
+  test("matches a label with an empty value", () =>
     assert.deepEqual(found({ label: ["eu="] }), ["web", "db"]));
-  test("do not take properties of every object for labels", () =>
+  test("doesn't treat Object.prototype properties as labels", () =>
     assert.deepEqual(found({ label: ["constructor"] }), []));
-  test("refuse an unknown key and name the known ones", () => {
+  test("rejects an unknown filter key and lists the valid ones", () => {
     for (const key of ["colour", "constructor"])
       assert.throws(() => found({ [key]: ["x"] }), {
         code: "INVALID_OPTION",
         message: `invalid filter "${key}": it should be one of name, label`,
       });
   });
-  test("refuse an invalid value before they are applied", () => {
+  test("validates filter values up front", () => {
     const read = (value: string) => {
       if (value === "bad") throw new RangeError(value);
       return ({ name }: Thing) => name === value;
@@ -58,7 +60,7 @@ suite("filters of lists", () => {
     );
     assert.throws(() => filterBy({ is: ["bad"] }, { is: { read } }), RangeError);
   });
-  test("take regular expressions for names, as Docker does", () => {
+  test("treats name and ID filters as regular expressions, like Docker", () => {
     const named = (filters: Record<string, string[]>) =>
       ["front", "frontier", "a.front", "Front"].filter((name) =>
         filterBy(filters, identityKeys)({ id: "b93f0a", name }),
@@ -83,7 +85,7 @@ suite("filters of lists", () => {
       message: "invalid filter name=web(: it should be a regular expression, such as ^web$",
     });
   });
-  test("accept a port or a range, for tcp if there is no protocol", () => {
+  test("matches a port or port range, defaulting to TCP", () => {
     const ports = [
       { port: 80, protocol: "tcp" },
       { port: 53, protocol: "udp" },
@@ -105,7 +107,7 @@ suite("filters of lists", () => {
         message: `invalid filter expose=${value}: it should be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp`,
       });
   });
-  test("accept true and false", () => {
+  test("parses boolean filter values", () => {
     assert.equal(parseFlag("dangling", "1"), true);
     assert.equal(parseFlag("dangling", "false"), false);
     assert.throws(() => parseFlag("dangling", "yes"), /invalid filter dangling=yes/);

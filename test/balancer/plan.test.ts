@@ -4,7 +4,7 @@ import { addressForProxy, planMeshPort, planVip } from "../../src/balancer/index
 import { parseAddress } from "../../src/core/index.ts";
 import { hostNetns } from "../../src/kernel/index.ts";
 
-test("only the host's own packets are translated at a loopback address", () => {
+test("DNATs only locally generated packets for a port published on loopback", () => {
   const port = { protocol: "tcp", hostAddress: parseAddress("127.0.0.1"), hostPort: 80, port: 80 } as const;
   const [table] = planMeshPort(4, port, "round-robin", []);
   assert.ok(table?.kind === "nft-table");
@@ -13,13 +13,13 @@ test("only the host's own packets are translated at a loopback address", () => {
   assert.deepEqual(prerouting?.rules.slice(1), output?.rules);
 });
 
-test("the proxy has another loopback address for each IPv6 address", () => {
+test("maps each IPv6 address to a distinct loopback address for the proxy", () => {
   const [one, other] = ["::1", "fd00::1"].map((text) => addressForProxy(parseAddress(text)));
   assert.match(`${one} ${other}`, /^127\.1\d\d\.\S+ 127\.1\d\d\./);
   assert.notEqual(one, other);
 });
 
-test("the host translates a VIP only for its own programs, and each host is a client of its own", () => {
+test("DNATs a VIP on the host only for local traffic, with client affinity per host", () => {
   const targets = ["10.0.0.3", "10.0.0.4"].map((text) => ({ address: parseAddress(text), weight: 1 }));
   const planFor = (client: string) => planVip(hostNetns, parseAddress("10.0.0.2"), "client", targets, client);
   const [table] = planFor("one");

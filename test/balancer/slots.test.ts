@@ -9,7 +9,7 @@ const targetsWith = (weights: readonly number[]): Target[] =>
   weights.map((weight, i) => ({ address: addToAddress(parseAddress("10.0.0.1"), i), weight }));
 const weights = fc.array(fc.integer({ min: 1, max: 100 }), { minLength: 1, maxLength: 20 });
 
-/** Returns how many times its share of the slots each target has. */
+/** Returns each target's share of the slots relative to its weight, where 1 is exactly fair. */
 function shares(slots: readonly IpAddress[], targets: readonly Target[]): readonly number[] {
   const total = targets.reduce((sum, { weight }) => sum + weight, 0);
   return targets.map(
@@ -18,7 +18,7 @@ function shares(slots: readonly IpAddress[], targets: readonly Target[]): readon
   );
 }
 
-test("few tasks have one slot each, and a heavy task's turns are spread", () => {
+test("uses the minimum number of slots for small services and interleaves weighted backends", () => {
   for (const [given, expected] of [
     [[], ""],
     [[7], "1"],
@@ -34,7 +34,7 @@ test("few tasks have one slot each, and a heavy task's turns are spread", () => 
     );
 });
 
-test("each task has its share of the slots, in whatever order the tasks were heard", () => {
+test("assigns slots in proportion to weight, regardless of backend order", () => {
   const equal = fc.integer({ min: 1, max: 300 }).map((length) => Array.from({ length }, () => 1));
   fc.assert(
     fc.property(fc.oneof(weights, equal), (given) => {
@@ -49,14 +49,14 @@ test("each task has its share of the slots, in whatever order the tasks were hea
   );
 });
 
-test("a service takes the smallest size that has room for its tasks, because each sandbox has a copy", () => {
+test("picks the smallest slot table that fits the tasks, since every sandbox holds a copy", () => {
   const filled = (length: number) => slotsInTurn(targetsWith(Array.from({ length }, () => 1))).length;
   assert.deepEqual([6, 7, 31, 60, 61, 300, 421, 10_081].map(filled), [6, 56, 31, 60, 366, 300, 2105, 10_080]);
 });
 
 const keys = Array.from({ length: 420 }, (_, i) => String(i));
 
-test("a client keeps its task when another task goes", () =>
+test("keeps client affinity when a different backend is removed", () =>
   fc.assert(
     fc.property(weights, (given) => {
       const targets = targetsWith([1, ...given]);
@@ -67,7 +67,7 @@ test("a client keeps its task when another task goes", () =>
     { numRuns: 20 },
   ));
 
-test("clients spread over the tasks by weight", () => {
+test("distributes clients across backends by weight", () => {
   for (const targets of [
     [1, 1],
     [1, 1, 1],

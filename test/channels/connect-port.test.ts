@@ -11,7 +11,7 @@ import { inNetnsAt } from "../../src/kernel/index.ts";
 import { withNetns } from "../netns-fixture.ts";
 import { runProgram } from "../peers/programs.ts";
 
-test("it finds a server at whichever address it listens, and says why there is none", () =>
+test("connects to a port on whichever address it is bound to, and explains failures", () =>
   withNetns(1, async ([{ path }]) => {
     await runProgram(path, "sh", ["-c", "ip link set lo up; ip address add 192.0.2.7/32 dev lo"]);
     const places = { "127.0.0.1": 1, "::1": 2, "192.0.2.7": 3, "0.0.0.0": 4 };
@@ -20,7 +20,7 @@ test("it finds a server at whichever address it listens, and says why there is n
         fd: inNetnsAt(path, () => listeningSocket(parseAddress(address), port, 10_000)),
       }),
     );
-    // Of two servers on one port, the one at the loopback counts, although the kernel lists IPv4 first.
+    // With two listeners on one port, loopback wins even though the kernel lists the IPv4 one first.
     servers.push(
       createServer((socket) => socket.end("another")).listen({
         fd: inNetnsAt(path, () => listeningSocket(parseAddress("192.0.2.7"), 2, 10_000)),

@@ -8,19 +8,19 @@ import { systemClock } from "../../src/core/index.ts";
 import { sys } from "../../src/kernel/index.ts";
 import { withFolder } from "../api/http-fixture.ts";
 
-const record = { id: "1", name: "db" } as ContainerRecord; // a target reads nothing else
+const record = { id: "1", name: "db" } as ContainerRecord; // no other fields are read
 
-/** Returns the parts of a daemon whose sandbox `db` uses the network namespace of the sandbox with the id `owner`. */
+/** Returns fake daemon dependencies where container `db` shares the network namespace of `owner`. */
 function partsWith(host: object = {}) {
   const namespaces = new Map([["owner", { key: "/no/namespace" }]]);
   const kills: unknown[] = [];
   const openSandboxes = { ownerOf: () => ({ id: "owner" }), get: (id: string) => namespaces.get(id) };
   const manager = { openSandboxes, killContainer: async (...request: unknown[]) => void kills.push(request) };
   const parts: object = { registry: { require: () => record }, manager, host, clock: systemClock };
-  return { parts: parts as ContainerParts, namespaces, kills }; // a target uses nothing else of them
+  return { parts: parts as ContainerParts, namespaces, kills }; // no other members are used
 }
 
-/** Listens as a container's monitor does. Returns the descriptor. */
+/** Listens on a SEQPACKET socket like conmon's attach socket. Returns the fd. */
 function listenAt(path: string): number {
   const fd = sys.socket(sys.AF_UNIX, sys.SOCK_SEQPACKET, 0);
   const address = Buffer.alloc(110); // struct sockaddr_un
@@ -31,7 +31,7 @@ function listenAt(path: string): number {
   return fd;
 }
 
-test("a sandbox needs a network namespace for a channel, and again for each connection", async () => {
+test("checks that the container is running when a stream opens and on every connection", async () => {
   const { parts, namespaces } = partsWith();
   const target = containerTarget(parts, record);
   await assert.rejects(target.connect(80), { message: /^sandbox db listens on no port/ });
@@ -45,7 +45,7 @@ for (const [Tty, Start, sizes] of [
   [true, true, "1 24 80\n"],
   [false, false, ""],
 ] as const)
-  test(`a client ${Start ? "starts a command with" : "joins a command without"} a terminal, and leaves it running`, (t) =>
+  test(`attaches to ${Start ? "a new container with" : "a running container without"} a TTY and detaches without stopping it`, (t) =>
     withFolder(async (folder) => {
       const [Socket, Control] = [join(folder, "attach"), join(folder, "ctl")];
       const listener = listenAt(Socket);
@@ -57,7 +57,7 @@ for (const [Tty, Start, sizes] of [
         async waitContainer(_id: string, options: typeof waiting) {
           waiting = options;
           const monitor =
-            sys.acceptNow(listener) ?? assert.fail("the command starts before its client is there");
+            sys.acceptNow(listener) ?? assert.fail("the container started before the client attached");
           t.after(() => closeSync(monitor));
           writeSync(monitor, "\x02out");
           return { StatusCode: 3 };
@@ -69,7 +69,7 @@ for (const [Tty, Start, sizes] of [
       await command.kill("SIGINT");
       for await (const { text } of command.output()) {
         assert.equal(String(text), "out");
-        await command.leave(); // this ends the output
+        await command.leave(); // ends the output
       }
       assert.deepEqual([kills, waiting?.signal.aborted], [[["1", { signal: "SIGINT" }]], true]);
     }));

@@ -6,12 +6,12 @@ import type { Upgrade } from "../../src/api/index.ts";
 import { type ChannelTarget, serveChannel } from "../../src/channels/serve-channel.ts";
 import { type AttachedProcess, mergedOutput, systemClock, type TerminalSize } from "../../src/core/index.ts";
 
-/** A process whose part a test plays. */
+/** A fake attached process, driven by the test. */
 export class FakeProcess implements AttachedProcess {
   readonly input = new PassThrough();
   readonly stdout = new PassThrough();
   readonly stderr = new PassThrough();
-  /** What its client has done, such as `SIGINT`, `80x24` and `leave`. */
+  /** The client's actions so far, such as `SIGINT`, `80x24` and "leave". */
   readonly events: string[] = [];
   readonly #exits = new PassThrough({ objectMode: true });
   readonly #status = once(this.#exits, "data").then(([{ status }]) => status);
@@ -30,7 +30,7 @@ export class FakeProcess implements AttachedProcess {
   }
 }
 
-/** Returns the daemon's end of a channel to a target that has only some methods. */
+/** Returns the daemon side of a stream to a partial target. Unimplemented methods reject. */
 export function channelTo(
   target: Partial<ChannelTarget>,
   peer = "task web.1 on east",
@@ -41,7 +41,7 @@ export function channelTo(
   return { peer, take: (connection) => serveChannel(connection, whole, clock) };
 }
 
-/** Starts a server on the loopback for one test. Returns what connects to it. */
+/** Starts a loopback server for the duration of a test. Returns a function that connects to it. */
 export async function serverFor(
   t: TestContext,
   serve: (socket: Socket) => void,
@@ -49,7 +49,7 @@ export async function serverFor(
   const server = createServer({ allowHalfOpen: true }, (socket) => serve(socket.on("error", () => {})));
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close());
-  const { port } = server.address() as AddressInfo; // it listens on a port
+  const { port } = server.address() as AddressInfo; // TCP listener
   return async () => {
     const socket = connect({ port, host: "127.0.0.1", allowHalfOpen: true });
     await once(socket, "connect");

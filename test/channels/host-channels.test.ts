@@ -13,23 +13,23 @@ import { FakeProcess } from "./fake-target.ts";
 
 const shell = { Program: { Args: ["sh"] }, Size: { columns: 80, rows: 24 } };
 
-/** Returns a client's end of a channel, and the daemon's end of its connection. */
+/** Returns the client's `Channel` and the daemon side of the underlying connection. */
 function connectTo({ peer, take }: Upgrade) {
   const [line, ofDaemon] = streamPair();
   take(ofDaemon);
   return { channel: new Channel(line, peer), ofDaemon };
 }
 
-test("a manager opens channels to tasks on any node, until that node's daemon stops", async (t) => {
+test("opens exec streams to local and remote tasks, and closes them when the task's daemon stops", async (t) => {
   const scene = await ServiceScene.create(2);
   await scene.serve("web", { Replicas: 2 });
   const [[own = ""] = [], [foreign = ""] = []] = scene.tasks();
-  /** A program in a task ends at once, and its status is the number of its host. */
+  /** Every exec exits immediately, with the host number as its exit code. */
   const channelsOf = (host: number) => {
     const container = { pid, execAttached: async () => new FakeProcess().exit(host) };
     const executors = { runtime: { find: async () => container }, engine: {} };
     const init: object = { node: scene.host(host).node, executors, clock: systemClock };
-    const channels = new HostChannels(init as HostChannelsInit); // a channel to a task uses nothing else
+    const channels = new HostChannels(init as HostChannelsInit); // task streams need no other deps
     t.after(() => channels.close());
     return channels;
   };
@@ -41,7 +41,7 @@ test("a manager opens channels to tasks on any node, until that node's daemon st
   assert.equal(await near.channel.exec(shell).exitStatus(), 1);
   assert.equal(await far.channel.exec(shell).exitStatus(), 2);
 
-  // A node has only 32 channels to a manager, so one whose client has gone must not keep its place.
+  // A node is limited to 32 streams per manager, so a client disconnect must free its slot.
   const expect = () => scene.manager.dialBacks.expect(scene.idOf(2));
   const places = Array.from({ length: mostDialBacks - 2 }, expect);
   const left = connectTo(await open(foreign));

@@ -30,7 +30,7 @@ async function outputOf(process: AttachedProcess) {
   return heard;
 }
 
-test("a program gets its request, input, signals and sizes, and the client its output and status", async (t) => {
+test("exec forwards stdin, signals and resizes, and returns the output and exit code", async (t) => {
   const fake = new FakeProcess();
   const asked: unknown[] = [];
   const { channel } = open(t, {
@@ -44,7 +44,7 @@ test("a program gets its request, input, signals and sizes, and the client its o
   process.resize({ columns: 100, rows: 50 });
   process.kill("SIGINT");
   assert.equal(await text(fake.input), "input");
-  await until("the messages have come", () => fake.events.length === 2);
+  await until("the resize and signal are delivered", () => fake.events.length === 2);
   fake.stdout.write("out");
   fake.stderr.write("err");
   fake.exit(3);
@@ -54,7 +54,7 @@ test("a program gets its request, input, signals and sizes, and the client its o
   assert.deepEqual(fake.events, ["100x50", "SIGINT", "leave"]);
 });
 
-test("an input that has ended before the program starts ends for it too", async (t) => {
+test("delivers a stdin EOF sent before the process starts", async (t) => {
   const fake = new FakeProcess();
   const { channel } = open(t, {
     async exec(_request, terminal) {
@@ -67,7 +67,7 @@ test("an input that has ended before the program starts ends for it too", async 
   assert.equal(await text(fake.input), "");
 });
 
-test("when the connection breaks, the program is left, and its input does not end in order", async (t) => {
+test("detaches from the process without sending stdin EOF when the connection drops", async (t) => {
   const fake = new FakeProcess();
   const { channel, line } = open(t, { exec: async () => fake });
   const process = channel.exec(shell);
@@ -76,11 +76,11 @@ test("when the connection breaks, the program is left, and its input does not en
   line.destroy();
   const broke = { code: "RESPONSE_LOST", message: /the connection to task web.1 on east broke/ };
   await assert.rejects(outputOf(process).then(process.exitStatus), broke);
-  await until("it is left", () => fake.events.includes("leave"));
+  await until("the daemon detaches from the process", () => fake.events.includes("leave"));
   assert.equal(fake.input.writableEnded, false);
 });
 
-test("a program that starts after its client has gone is left at once", async (t) => {
+test("detaches immediately if the client disconnects before the process starts", async (t) => {
   const fake = new FakeProcess();
   const { channel, line } = open(t, {
     async exec() {
@@ -90,20 +90,20 @@ test("a program that starts after its client has gone is left at once", async (t
     },
   });
   channel.exec(shell);
-  await until("it is left", () => fake.events.includes("leave"));
+  await until("the daemon detaches from the process", () => fake.events.includes("leave"));
 });
 
-test("a client that does not read holds the program back", async (t) => {
+test("applies backpressure to process output when the client stops reading", async (t) => {
   const fake = new FakeProcess();
   const process = open(t, { exec: async () => fake }).channel.exec(shell);
   for (let count = 0; count < 128; count++) fake.stdout.write(Buffer.alloc(65_536, "x"));
   for (let turn = 0; turn < 1000; turn++) await nextTurn();
-  assert.ok(fake.stdout.writableLength > 4_000_000, `${fake.stdout.writableLength} bytes wait`);
+  assert.ok(fake.stdout.writableLength > 4_000_000, `only ${fake.stdout.writableLength} bytes are buffered`);
   fake.exit(0);
   assert.equal((await outputOf(process)).stdout.length, 128 * 65_536);
 });
 
-test("the client gets the daemon's errors with their codes", async (t) => {
+test("propagates daemon errors to the client with their codes", async (t) => {
   const { channel } = open(t, {
     attach: () => Promise.reject(new WeftError("COMMAND_NOT_FOUND", "no sh")),
     connect: (port) => Promise.reject(new WeftError("CONNECTION_FAILED", `not on ${port}`)),
@@ -121,7 +121,7 @@ test("the client gets the daemon's errors with their codes", async (t) => {
   await assert.rejects(huge.exitStatus(), /it has more than 4194304 bytes/);
 });
 
-test("a client need not wait for a program that takes no more input", async (t) => {
+test("doesn't block client writes after the process closes stdin", async (t) => {
   const fake = new FakeProcess();
   const { input } = open(t, { exec: async () => fake }).channel.exec(shell);
   input.write("x");
@@ -130,7 +130,7 @@ test("a client need not wait for a program that takes no more input", async (t) 
   await once(input.end(Buffer.alloc(2 * channelOptions.settings.initialWindowSize)), "finish");
 });
 
-test("a message that fails does not hold up the next, but an invalid one is an error", async (t) => {
+test("continues after a control message fails, but rejects an invalid one", async (t) => {
   const fake = new FakeProcess();
   fake.resize = () => assert.fail("the terminal has closed");
   const process = open(t, { exec: async () => fake }).channel.exec(shell);
@@ -141,7 +141,7 @@ test("a message that fails does not hold up the next, but an invalid one is an e
   assert.equal(fake.events[0], "SIGINT");
 });
 
-test("the streams of one program do not serve the next", async (t) => {
+test("doesn't reuse stdio streams for a second exec", async (t) => {
   const [line, ofDaemon] = streamPair();
   channelTo({ exec: async () => new FakeProcess().exit(0) }).take(ofDaemon);
   const session = connect("http://weft", { createConnection: () => line });
@@ -153,7 +153,7 @@ test("the streams of one program do not serve the next", async (t) => {
   assert.match(await exec(), /have to come first/);
 });
 
-test("connections carry bytes both ways, and each direction ends by itself", async (t) => {
+test("forwards TCP data in both directions and supports half-close", async (t) => {
   const connect = await serverFor(t, async (socket) => {
     const chunks: Buffer[] = [];
     socket.on("data", (chunk) => chunks.push(chunk)).on("end", () => socket.end(Buffer.concat(chunks)));
@@ -164,21 +164,21 @@ test("connections carry bytes both ways, and each direction ends by itself", asy
   assert.ok(answers.every((answer, at) => sent[at]?.equals(answer)));
 });
 
-test("a reset at either end is no orderly end at the other", async (t) => {
+test("propagates a reset in either direction as an error rather than EOF", async (t) => {
   const accepted: Socket[] = [];
   const { channel, line } = open(t, {
     connect: await serverFor(t, (socket) => accepted.push(socket.resume())),
   });
   const first = await channel.connect(7);
   await channel.connect(7);
-  await until("both are accepted", () => accepted.length === 2);
+  await until("both connections are accepted", () => accepted.length === 2);
   accepted[0]?.resetAndDestroy();
   await assert.rejects(buffer(first));
   line.destroy();
   assert.equal((await once(accepted[1] ?? assert.fail(), "error"))[0].code, "ECONNRESET");
 });
 
-test("a connection that its client has half closed does not outlive the channel", async (t) => {
+test("closes a half-closed forwarded connection when the client disconnects", async (t) => {
   const connect = await serverFor(t, (socket) => socket.resume().on("end", () => socket.write("late")));
   const socket = await connect();
   t.after(() => socket.destroy());
@@ -188,21 +188,21 @@ test("a connection that its client has half closed does not outlive the channel"
   await until("the daemon has closed its socket", () => socket.destroyed);
 });
 
-test("while the other end takes nothing, a client still reads, and can close its connection", async () => {
+test("lets the client read and close while its writes are blocked", async () => {
   const [line, ofDaemon] = streamPair();
   line.write(Buffer.alloc(100_000));
   const channel = new Channel(line, "the task");
-  await until("its first write waits", () => line.writableLength > 100_000);
-  // Empty settings, and frames of an unknown type (RFC 9113 §4.1).
+  await until("the client's first write is queued", () => line.writableLength > 100_000);
+  // An empty SETTINGS frame, then frames of an unknown type (RFC 9113 §4.1).
   ofDaemon.write(Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]));
   const frame = Buffer.concat([Buffer.from([0, 0x40, 0, 0xff, 0, 0, 0, 0, 0]), Buffer.alloc(0x4000)]);
   for (let count = 0; count < 64; count++) ofDaemon.write(frame);
-  await until("it has taken all", () => ofDaemon.writableLength === 0);
+  await until("the client has read every frame", () => ofDaemon.writableLength === 0);
   channel.close();
   assert.equal(line.destroyed, true);
 });
 
-test("the daemon pings an idle channel every 15 seconds, until it closes", async () => {
+test("pings an idle connection every 15 seconds until it closes", async () => {
   const [line, ofDaemon] = streamPair();
   let pause: { readonly ms: number; readonly signal: AbortSignal | undefined } | undefined;
   const clock = {
@@ -222,18 +222,18 @@ test("the daemon pings an idle channel every 15 seconds, until it closes", async
 
 for (const [what, answer, expected] of [
   [
-    "an answer without an end",
+    "an oversized response",
     (stream: ServerHttp2Stream) => stream.write(Buffer.alloc(70_000)),
     /cannot read the answer/,
   ],
   [
-    "a status that is none",
+    "a malformed exit code",
     (stream: ServerHttp2Stream) => stream.end('{"StatusCode":"0"}'),
     /cannot read the answer/,
   ],
-  ["no status", (stream: ServerHttp2Stream) => stream.end(), /broke/],
+  ["no exit code", (stream: ServerHttp2Stream) => stream.end(), /broke/],
 ] as const)
-  test(`it is an error if a hostile node sends ${what}`, async () => {
+  test(`fails if a malicious node sends ${what}`, async () => {
     const [line, ofNode] = streamPair();
     performServerHandshake(ofNode).on("stream", (stream, headers) => {
       stream.on("error", () => {}).respond();

@@ -8,7 +8,7 @@ import { Services } from "../../src/services/index.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 import { FakeProcess } from "./fake-target.ts";
 
-test("a channel serves only a task of this node, and only while it runs and should run", async () => {
+test("rejects streams to tasks that are remote, not running or being shut down", async () => {
   const scene = await ServiceScene.create(2);
   await scene.serve("web", { Replicas: 2 });
   const [[foreign = ""] = [], [own = ""] = []] = scene.tasks();
@@ -16,7 +16,7 @@ test("a channel serves only a task of this node, and only while it runs and shou
   const partsWith = (pid: number | undefined) => {
     const container: object = { pid, execAttached: async () => new FakeProcess() };
     const executors: object = { runtime: { find: async () => container }, engine: {} };
-    return { node: scene.host(2).node, executors } as TaskParts; // a target uses nothing else of the executors
+    return { node: scene.host(2).node, executors } as TaskParts; // no other executor methods are used
   };
   const stopped = { code: "TASK_NOT_RUNNING" };
   const program = ExecCreate.parse({ Args: ["sh"] });

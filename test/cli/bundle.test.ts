@@ -7,7 +7,7 @@ import { repositoryFolder } from "../fixture-file.ts";
 import { weftProgram } from "./weft-program.ts";
 
 for (const bundle of ["program.cjs", "plugins.cjs"])
-  test(`${bundle} contains neither zod, hono, age nor the routes, which would slow each start`, () => {
+  test(`${bundle} excludes zod, hono, age and the routes to keep startup fast`, () => {
     const map = readFileSync(join(repositoryFolder(), "dist/bundle", `${bundle}.map`), "utf8");
     const sources: readonly string[] = JSON.parse(map).sources; // a source map lists the bundled files
     assert.ok(sources.some((file) => file.endsWith("weft-client.ts")));
@@ -19,14 +19,14 @@ for (const bundle of ["program.cjs", "plugins.cjs"])
     );
   });
 
-test("--env-file is weft's option, and Node does not read the file", () => {
+test("--env-file is handled by weft, not intercepted by Node", () => {
   const { stderr } = spawnSync(weftProgram, ["stack", "config", "--env-file", "/no/file"], {
     encoding: "utf8",
   });
   assert.match(stderr, /^weft: cannot read \/no\/file/);
 });
 
-test("a short command does not load what only others need", () => {
+test("weft --version doesn't load unneeded Node modules", () => {
   const listLoaded = 'process.on("exit", () => console.log(process.moduleLoadList.join("\\n")))';
   const script = `${listLoaded}; process.argv = ["", "", "--version"]; require(${JSON.stringify(weftProgram)})`;
   const loaded = execFileSync(process.execPath, ["-e", script], { encoding: "utf8", env: {} });

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { weft } from "./cli-fixture.ts";
 
-test("only its owner can read a capture, also in a file that has existed", async (t) => {
+test("writes captures with mode 0600, even when overwriting an existing file", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "weft-capture-"));
   t.after(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, "old"), "former text", { mode: 0o644 });

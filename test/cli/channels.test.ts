@@ -17,14 +17,14 @@ const refuse = (code: ErrorCode, message: string) => (): never => {
 };
 const noContainer = refuse("CONTAINER_NOT_FOUND", "no such sandbox");
 
-/** Returns a program that prints its input, and ends with `status`. */
+/** Returns a fake process that echoes stdin and exits with `status`. */
 function cat(status: number): FakeProcess {
   const fake = new FakeProcess();
   fake.input.on("data", (chunk) => fake.stdout.write(chunk)).on("end", () => fake.exit(status));
   return fake;
 }
 
-test("service exec needs no root, passes input only with -i, and has the program's status", async () => {
+test("service exec works without root, forwards stdin only with -i, and returns the exit code", async () => {
   const service = { taskStream: async () => channelTo({ exec: async () => cat(3) }) };
   const use = { service, input: "in", isRoot: false };
   const outcome = await weft(["service", "exec", "-i", "web", "cat", "-n"], use);
@@ -36,7 +36,7 @@ test("service exec needs no root, passes input only with -i, and has the program
   assert.deepEqual([refused.status, refused.stderr], [125, "weft: silent\n"]);
 });
 
-test("a program with a terminal gets its sizes and this process's signals", async () => {
+test("service exec -t forwards terminal resizes and signals", async () => {
   const fake = new FakeProcess();
   let size = { columns: 100, rows: 30 };
   let stdout: Writable | undefined;
@@ -46,7 +46,9 @@ test("a program with a terminal gets its sizes and this process's signals", asyn
       size = { columns: 120, rows: 40 };
       stdout?.emit("resize");
       process.emit("SIGTERM", "SIGTERM");
-      void until("both have come", () => fake.events.length === 3).then(() => fake.exit(0));
+      void until("the resize and signal are delivered", () => fake.events.length === 3).then(() =>
+        fake.exit(0),
+      );
       return fake;
     },
   });
@@ -61,7 +63,7 @@ test("a program with a terminal gets its sizes and this process's signals", asyn
   assert.deepEqual(fake.events, ["100x30", "120x40", "SIGTERM", "leave"]);
 });
 
-test("exec, run and attach use a channel if the daemon is remote", async (t) => {
+test("exec, run and attach stream over the API when the daemon is remote", async (t) => {
   t.mock.getter(CliContext.prototype, "isRemote", () => true);
   const starts: boolean[] = [];
   const channel = channelTo({
@@ -84,13 +86,13 @@ test("exec, run and attach use a channel if the daemon is remote", async (t) => 
   assert.deepEqual(starts, [true, false]);
 });
 
-test("exec uses a channel for a local daemon too, and does not need root", async () => {
+test("exec streams over the API for a local daemon too, without requiring root", async () => {
   const service = { containerStream: () => channelTo({ exec: async () => cat(3) }) };
   const { status, stdout } = await weft(["exec", "-i", "db", "cat"], { service, isRoot: false, input: "in" });
   assert.deepEqual([status, stdout], [3, "in"]);
 });
 
-test("exec and logs go to a task of another node, but only for the name of a task", async () => {
+test("exec and logs fall back to a remote task only when given a task name", async () => {
   const service = {
     container: noContainer,
     logs: noContainer,
@@ -111,7 +113,7 @@ test("exec and logs go to a task of another node, but only for the name of a tas
   assert.equal((await weft(["logs", "web.2"], { service: ofWorker })).stderr, "weft: no such sandbox\n");
 });
 
-/** Runs `weft port-forward` while `work` runs. `get` returns what a connection to the forwarded port receives. */
+/** Runs `weft port-forward` during `work`. `get` connects to the local port and reads until EOF. */
 async function forwarding(
   service: NonNullable<Use["service"]>,
   work: (get: () => Promise<string>, port: number) => Promise<void>,
@@ -119,14 +121,17 @@ async function forwarding(
 ) {
   let stdout = { text: "" };
   const onStdout = (stream: Writable) => {
-    stdout = stream as Writable & typeof stdout; // the fixture collects the text
+    stdout = stream as Writable & typeof stdout; // the fixture's Collector
   };
   const outcome = weft(["port-forward", ...operands], { service, onStdout });
   let failure: string | undefined;
   void outcome.then(({ stderr }) => {
     failure = stderr;
   });
-  await until("it listens", () => stdout.text !== "" || (failure !== undefined && assert.fail(failure)));
+  await until(
+    "port-forward is listening",
+    () => stdout.text !== "" || (failure !== undefined && assert.fail(failure)),
+  );
   const port = Number(/127\.0\.0\.1:(\d+)/.exec(stdout.text)?.[1]);
   await work(() => text(connect(port, "127.0.0.1")), port).finally(() => process.emit("SIGINT", "SIGINT"));
   return outcome;
@@ -134,7 +139,7 @@ async function forwarding(
 
 const saying = (t: TestContext, words: string) => serverFor(t, (socket) => socket.resume().end(words));
 
-test("port-forward keeps its channel when a port is closed, and takes another task when the task has ended", async (t) => {
+test("port-forward stays on its task after a failed connection, and fails over when the task stops", async (t) => {
   const steps = [
     await saying(t, "one"),
     refuse("CONNECTION_FAILED", "it listens on no port"),
@@ -153,7 +158,7 @@ test("port-forward keeps its channel when a port is closed, and takes another ta
   assert.deepEqual([status, stderr], [0, "weft: cannot forward a connection: it listens on no port\n"]);
 });
 
-test("port-forward takes a sandbox if there is no such task", async (t) => {
+test("port-forward falls back to a container when no task matches", async (t) => {
   const connect = await saying(t, "box");
   const service = {
     taskStream: refuse("NOT_IN_CLUSTER", "alone"),
@@ -168,7 +173,7 @@ for (const [code, message] of [
   ["NOT_IN_CLUSTER", "no such sandbox"],
   ["TASK_NOT_RUNNING", "why"],
 ] as const)
-  test(`port-forward explains ${code}`, async () => {
+  test(`port-forward prints a helpful error for ${code}`, async () => {
     const service = { taskStream: refuse(code, "why"), containerStream: noContainer };
     const { status, stderr } = await weft(["port-forward", "0:web:80"], { service });
     assert.deepEqual([status, stderr], [1, `weft: ${message}\n`]);
@@ -182,7 +187,7 @@ for (const [operand, message] of [
   ["53:web:53/udp", /only TCP/],
   ["host:1:web:80", /host is not an IP address/],
 ] as const)
-  test(`port-forward refuses ${operand}`, async () => {
+  test(`port-forward rejects ${operand}`, async () => {
     const { status, stderr, calls } = await weft(["port-forward", "0:web:80", operand]);
     assert.deepEqual([status, calls], [2, []]);
     assert.match(stderr, message);
@@ -202,7 +207,7 @@ for (const [one, other, overlap] of [
   ["0.0.0.0:80", "[::]:80", false],
   ["[fe80::1%eth0]:80", "[fe80::1%eth1]:80", false],
 ] as const)
-  test(`port-forward ${overlap ? "refuses" : "takes"} the local ports ${one} and ${other} together`, async () => {
+  test(`port-forward ${overlap ? "rejects" : "accepts"} local ports ${one} and ${other} together`, async () => {
     const service = { taskStream: refuse("NODE_UNREACHABLE", "the operands have passed") };
     const operands = [`${one}:web:80`, `${other}:db:80`];
     for (const words of [operands, operands.toReversed()]) {
@@ -212,23 +217,23 @@ for (const [one, other, overlap] of [
     }
   });
 
-test("port-forward says that a port is in use, and begins no other forward", async (t) => {
+test("port-forward starts no forwards if any local port is in use", async (t) => {
   const server = createServer();
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close());
-  const { port } = server.address() as AddressInfo; // it listens on a port
+  const { port } = server.address() as AddressInfo; // TCP listener
   const { status, stdout, stderr } = await weft(["port-forward", "0:web:80", `127.0.0.1:${port}:web:81`]);
   assert.deepEqual([status, stdout], [1, ""]);
   assert.match(stderr, /cannot listen on port \d+ of 127.0.0.1: another program uses it/);
 });
 
-test("port-forward does not take a short name for the beginning of a sandbox's id", async () => {
+test("port-forward doesn't treat a short name as a container ID prefix", async () => {
   const service = { taskStream: refuse("SERVICE_NOT_FOUND", "none") };
   const { status, stderr } = await weft(["port-forward", "0:ab:80"], { service });
   assert.deepEqual([status, stderr], [1, "weft: no such service, task or sandbox: ab\n"]);
 });
 
-test("after many resets, port-forward takes a new channel, and the open connections go on", async (t) => {
+test("port-forward opens a new session after many resets without dropping open connections", async (t) => {
   const echo = await serverFor(t, (socket) => socket.on("error", () => {}).pipe(socket));
   let channels = 0;
   const taskStream = async () => {
@@ -251,7 +256,7 @@ test("after many resets, port-forward takes a new channel, and the open connecti
   assert.deepEqual([channels, stdout.includes("now")], [2, false]);
 });
 
-test("port-forward has one channel for a target, passes a half-close on, and leaves nothing at its end", async (t) => {
+test("port-forward uses one session per target, propagates half-close, and cleans up on exit", async (t) => {
   const server = await serverFor(t, (socket) => socket.resume().on("end", () => socket.write("late")));
   const service = { taskStream: async () => channelTo({ connect: server }) };
   const handlers = process.listenerCount("SIGINT");
@@ -259,7 +264,7 @@ test("port-forward has one channel for a target, passes a half-close on, and lea
   const work = async (_get: unknown, port: number) => {
     const client = connect(port, "127.0.0.1")
       .on("error", () => {})
-      .end(); // the end of weft resets it
+      .end(); // reset when weft exits
     assert.equal(String((await once(client, "data"))[0]), "late");
   };
   const { calls } = await forwarding(service, work, ["0:web:80/tcp", "0:web:81"]);
@@ -267,12 +272,12 @@ test("port-forward has one channel for a target, passes a half-close on, and lea
   assert.deepEqual([calls, process.listenerCount("SIGINT")], [[["taskStream", "web"]], handlers]);
 });
 
-test("port-forward shares the port of 127.0.0.1 with no other program at ::1, and needs no IPv6", async (t) => {
+test("port-forward binds the same port on 127.0.0.1 and ::1, and works without IPv6", async (t) => {
   const other = createServer();
   await once(other.listen(0, "127.0.0.1"), "listening");
   t.after(() => other.close());
-  const taken = { host: "127.0.0.1", port: (other.address() as AddressInfo).port }; // it listens on a port
-  /** What becomes of the next attempts to listen at an address of IPv6, which this machine may lack. */
+  const taken = { host: "127.0.0.1", port: (other.address() as AddressInfo).port }; // TCP listener
+  /** IPv4 stand-ins for the next IPv6 listen() calls, since the test machine may not have IPv6. */
   const places: ListenOptions[] = [];
   const asked: ListenOptions[] = [];
   const { listen } = Server.prototype;

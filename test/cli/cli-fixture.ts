@@ -4,7 +4,7 @@ import { runCli } from "../../src/cli/program.ts";
 import { type AllOperations, type Call, fakeService } from "../api/fake-service.ts";
 import { withServer } from "../api/http-fixture.ts";
 
-/** The result of a command line. */
+/** The result of a CLI invocation. */
 export interface Outcome {
   readonly status: number;
   readonly stdout: string;
@@ -13,31 +13,31 @@ export interface Outcome {
   readonly calls: readonly Call[];
 }
 
-/** The environment of a command line in a test. */
+/** Options for running the CLI in a test. */
 export interface Use {
-  /** What runs the command line. Default: the command, without the plugins of container engines. */
+  /** The entry point to run. Defaults to the main CLI rather than the engine plugins. */
   readonly run?: typeof runCli;
-  /** Methods that replace the fake daemon's. */
+  /** Overrides for the fake daemon's methods. */
   readonly service?: Partial<AllOperations>;
-  /** The text on standard input. */
+  /** Contents of stdin. */
   readonly input?: string;
   readonly env?: Readonly<Record<string, string>>;
-  /** Which streams are a terminal. Default: none. */
+  /** Which streams are TTYs. Default: none. */
   readonly terminal?: { readonly stdin: boolean; readonly stdout: boolean; readonly stderr?: boolean };
-  /** False for a user who may use the daemon's socket but is not root. Default: true. */
+  /** Set to false to simulate a non-root user with access to the socket. Default: true. */
   readonly isRoot?: boolean;
-  /** Aborts when the time limit of a completion has passed. Default: never. */
+  /** Signals the shell completion timeout. By default it never fires. */
   readonly timeout?: AbortSignal;
-  /** The size of the terminal. Default: 100 by 30. */
+  /** Terminal size. Default: 100x30. */
   readonly size?: () => Terminals["size"];
-  /** Called with the standard output. Tests emit its event `resize`. */
+  /** Receives the stdout stream, so that tests can emit `resize` on it. */
   readonly onStdout?: (stdout: Writable) => void;
 }
 
-/** The current time in tests: some hours after the times in the samples. */
+/** The fixed current time, three hours after the timestamps in the sample data. */
 const now = Date.parse("2026-11-21T19:07:06.123Z");
 
-/** Runs a command line with a fake daemon behind a real socket. */
+/** Runs the CLI against a fake daemon on a real socket. */
 export async function weft(argv: readonly string[], use: Use = {}): Promise<Outcome> {
   const { service, calls } = fakeService(use.service);
   let outcome: Outcome | undefined;
@@ -48,7 +48,7 @@ export async function weft(argv: readonly string[], use: Use = {}): Promise<Outc
   return outcome;
 }
 
-/** Runs a command line with the daemon at `socketPath`. */
+/** Runs the CLI against the daemon at `socketPath`. */
 export async function weftAt(
   socketPath: string,
   argv: readonly string[],

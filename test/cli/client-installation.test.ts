@@ -8,7 +8,7 @@ import { installClient } from "./client-installation.ts";
 import { withFakeSsh } from "./ssh/fake-ssh.ts";
 import { WeftProcess } from "./weft-program.ts";
 
-test("without koffi and lmdb, weft is a client by ssh, and the daemon says what it lacks", () => {
+test("works as an SSH client without koffi and lmdb, while daemon commands report the missing package", () => {
   const archives: string[] = [];
   const { service } = fakeService({
     importImage: async ({ Path }) => {
@@ -32,7 +32,7 @@ test("without koffi and lmdb, weft is a client by ssh, and the daemon says what 
         /^weft: this command needs the package (koffi|lmdb), /,
       );
 
-      // All that a command may load later is either the daemon's, or needs no native module.
+      // Only the daemon-side lazy chunks may depend on native modules.
       const bundle = path.dirname(program);
       const parts =
         readFileSync(path.join(bundle, "program.cjs"), "utf8").match(/(?<=loadIt\("\.\/)[^"]+/g) ?? [];

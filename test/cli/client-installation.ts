@@ -2,7 +2,7 @@ import { cpSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import path from "node:path";
 import { repositoryFolder } from "../fixture-file.ts";
 
-/** Lays weft out in a new `folder` as `npm install --omit=optional` does: without koffi and lmdb. Returns the path of its program. */
+/** Installs weft without koffi and lmdb, like `npm install --omit=optional`. Returns the CLI path. */
 export function installClient(folder: string): string {
   const from = (file: string) => path.join(repositoryFolder(), file);
   const filter = (file: string) => !/\.(map|cache)$/.test(file);

@@ -3,14 +3,14 @@ import { test } from "node:test";
 import { sampleNode, sampleWebService } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
-test("volume ls --all-nodes shows where each volume is and who uses it", async () => {
+test("volume ls --all-nodes shows each volume's node and the tasks using it", async () => {
   assert.match(
     (await weft(["volume", "ls", "--all-nodes"])).stdout,
     /^node2 +data +docker +present +db.1 +db.1$/m,
   );
 });
 
-test("volume release says when tasks will start without data", async () => {
+test("volume release warns when tasks will start with an empty volume", async () => {
   assert.match(
     (await weft(["volume", "release", "data"])).stdout,
     /^Released volume data from node2.* empty volume/,

@@ -7,8 +7,8 @@ import { test } from "node:test";
 import { cacheOf, loadBundle } from "../../src/cli/code-cache.ts";
 import { weftProgram } from "./weft-program.ts";
 
-test("V8 accepts the caches that the build has written", () => {
-  // V8 refuses a cache that was written with other options than its own, and the tests have some.
+test("V8 accepts the code caches produced by the build", () => {
+  // Use a child process: V8 rejects a cache built with different flags, and the test runner sets some.
   const loader = JSON.stringify(new URL("../../src/cli/code-cache.js", import.meta.url));
   const script = `import(${loader}).then(({ loadBundle }) => console.log(loadBundle(process.argv[1]).script.cachedDataRejected))`;
   for (const name of ["program.cjs", "plugins.cjs"]) {
@@ -17,7 +17,7 @@ test("V8 accepts the caches that the build has written", () => {
   }
 });
 
-test("a bundle loads without a cache and with a damaged one, and can load more", async (t) => {
+test("loads a bundle and its dynamic imports when the code cache is missing or corrupt", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "weft-code-cache-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const bundle = join(folder, "bundle.cjs");

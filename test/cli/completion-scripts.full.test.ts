@@ -14,7 +14,7 @@ const service = {
   containers: () => ["db", "dns"].map((Name) => ({ ...sampleSummary, Name })),
 };
 
-/** Commands that print the candidates of a shell for each line. */
+/** For each shell, builds a command that prints the completions for the given lines. */
 const askers: Readonly<
   Record<CompletionShell, (script: string, lines: readonly string[]) => readonly string[]>
 > = {
@@ -27,7 +27,7 @@ const askers: Readonly<
     const asked = lines.map((line) => `ask '${line}'`);
     return ["bash", "--norc", "--noprofile", "-c", [`source ${script}`, ask, ...asked].join("\n")];
   },
-  // Without a terminal, zsh shows no candidates. These functions print the ones that the script adds.
+  // zsh doesn't complete without a terminal, so stub its completion functions to print the candidates.
   zsh: (script, lines) => {
     const ask = `compdef() { : }
     compadd() { while [[ $1 != -- ]]; do shift; done; shift; printf '%s|' "$@" }
@@ -58,7 +58,7 @@ const lines = [
   "weft up --root sub",
 ];
 
-/** The candidates for each line. Bash replaces only the part after the last `=`. */
+/** Expected completions for each line. Bash replaces only the text after the last `=`. */
 const offered: Readonly<Record<CompletionShell, readonly string[]>> = {
   bash: ["network|", "create|connect|", "web|back|", "web|", "db|dns|", "sub-folder|"],
   zsh: ["network|", "create|connect|", "web|back|", "--network=web|", "db|dns|", "files-/|"],

@@ -9,7 +9,7 @@ const service = {
   containers: () => ["db", "dns", "web-1"].map((Name) => ({ ...sampleSummary, Name })),
 };
 
-/** Command lines up to the cursor, the candidates, and the words that the shell adds. */
+/** Each case: the line up to the cursor, the expected candidates, and the shell's fallback completion. */
 const table: readonly (readonly [typed: string, offered: string, shellWords?: string])[] = [
   ["net", "network"],
   ["st", "start stop stack status stats store"],
@@ -72,7 +72,7 @@ const table: readonly (readonly [typed: string, offered: string, shellWords?: st
 ];
 
 for (const [typed, offered, shellWords = "none"] of table) {
-  test(`"weft ${typed}" is completed by: ${offered || shellWords}`, async () => {
+  test(`completes "weft ${typed}" with: ${offered || shellWords}`, async () => {
     const { status, stdout } = await weft(["__complete", "--", ...typed.split(" ")], { service });
     const lines = stdout.trimEnd().split("\n");
     const values = lines.slice(0, -1).map((line) => line.split("\t")[0]);
@@ -82,12 +82,12 @@ for (const [typed, offered, shellWords = "none"] of table) {
   });
 }
 
-test("without a daemon there are no names, and no error is printed", async () => {
+test("silently offers no completions when the daemon is unreachable", async () => {
   const outcome = await weftAt("/not/there", ["__complete", "--", "network", "rm", ""]);
   assert.deepEqual(outcome, { status: 0, stdout: ":none\n", stderr: "" });
 });
 
-test("names come from the daemon that -H names", async () => {
+test("completes names from the daemon selected with -H", async () => {
   const { stdout, calls } = await weft(["__complete", "--", "-H", "/not/there", "network", "rm", ""], {
     service,
   });
@@ -95,7 +95,7 @@ test("names come from the daemon that -H names", async () => {
   assert.deepEqual(calls, []);
 });
 
-test("a daemon that does not answer in time gives no names", async () => {
+test("offers no completions when the daemon times out", async () => {
   const timeout = new AbortController();
   const nodes = () => new Promise<never>(() => timeout.abort());
   const { stdout } = await weft(["__complete", "--", "node", "inspect", ""], {

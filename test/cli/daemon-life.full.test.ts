@@ -6,11 +6,11 @@ import { withFolder } from "../api/http-fixture.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { type Ended, runWeft } from "./weft-program.ts";
 
-/** A network namespace that serves as host, and the command `weft` for its daemon. */
+/** A host network namespace, and a `weft` CLI pointed at its daemon. */
 interface Daemon {
   readonly host: TestNetns;
   readonly folder: string;
-  /** The options --root and --run for this daemon. */
+  /** The --root and --run flags for this daemon. */
   readonly folders: readonly string[];
   weft(...argv: string[]): Promise<Ended>;
 }
@@ -32,7 +32,7 @@ async function withHost(work: (daemon: Daemon) => Promise<void>): Promise<void> 
 
 const nothing: Ended = { status: 0, stdout: "", stderr: "" };
 
-test("up --netns starts a daemon in a namespace, down stops it, and up finds its networks again", () =>
+test("up --netns starts a daemon whose networks survive down and up", () =>
   withHost(async ({ host, folders, weft }) => {
     const up = ["up", ...folders, "--netns", host.path];
     assert.deepEqual(await weft(...up), nothing);
@@ -45,7 +45,7 @@ test("up --netns starts a daemon in a namespace, down stops it, and up finds its
     assert.deepEqual(await weft("network", "ls", "--format", "{{.ID}} {{.Name}}"), listed);
   }));
 
-test("down --purge leaves nothing on the host, with and without a running daemon", () =>
+test("down --purge removes everything whether or not the daemon is running", () =>
   withHost(async ({ host, folder, folders, weft }) => {
     for (const downFirst of [false, true]) {
       assert.deepEqual(await weft("up", ...folders, "--netns", host.path), nothing);
@@ -61,7 +61,7 @@ test("down --purge leaves nothing on the host, with and without a running daemon
     }
   }));
 
-test("up reports why a daemon does not start", () =>
+test("up reports why the daemon failed to start", () =>
   withHost(async ({ host, folder, folders, weft }) => {
     const config = path.join(folder, "weft.json");
     writeFileSync(config, '{"colour": 1}');
@@ -79,7 +79,7 @@ test("up reports why a daemon does not start", () =>
     });
   }));
 
-test("a second daemon with the same socket or the same data is refused", () =>
+test("rejects a second daemon with the same socket or data directory", () =>
   withHost(async ({ host, folder, folders, weft }) => {
     const up = ["up", ...folders, "--netns", host.path];
     assert.deepEqual(await weft(...up), nothing);
@@ -100,7 +100,7 @@ test("a second daemon with the same socket or the same data is refused", () =>
     assert.match(other.stderr, /^weft: another controller \(pid \d+\)/);
   }));
 
-test("a store is backed up, checked and restored", () =>
+test("backs up, restores and checks the store", () =>
   withHost(async ({ host, folder, folders, weft }) => {
     const up = ["up", ...folders, "--netns", host.path];
     const backup = path.join(folder, "store.bak");

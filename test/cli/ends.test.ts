@@ -8,13 +8,13 @@ import { type AllOperations, fakeService, sampleEvent } from "../api/fake-servic
 import { withServer } from "../api/http-fixture.ts";
 import { weftProgram } from "./weft-program.ts";
 
-/** Resolves when the client has gone. */
+/** Resolves when the client disconnects. */
 const never = (signal: AbortSignal) =>
   new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
 
 const logLine = "2026-11-21T16:07:06.123Z stdout F one\n";
 
-/** A daemon whose streams end only when the client goes. */
+/** A fake daemon whose streams stay open until the client disconnects. */
 const streaming: Partial<AllOperations> = {
   async *events({ signal }) {
     yield sampleEvent(1);
@@ -31,10 +31,10 @@ function start(socketPath: string, line: string, stdio: StdioOptions): ChildProc
   return spawn(process.execPath, [weftProgram, ...line.split(" ")], { env, stdio });
 }
 
-suite("how weft ends", () => {
+suite("CLI exit behavior", () => {
   for (const line of ["events", "logs -f db"]) {
     for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
-      test(`weft ${line} is ended by ${signal}, and prints no error`, () =>
+      test(`weft ${line} exits silently on ${signal}`, () =>
         withServer(fakeService(streaming).service, async ({ socketPath }) => {
           const child = start(socketPath, line, ["ignore", "pipe", "pipe"]);
           const closed = once(child, "close");
@@ -45,7 +45,7 @@ suite("how weft ends", () => {
         }));
     }
 
-    test(`weft ${line} ends when its reader has gone, and prints no error`, () =>
+    test(`weft ${line} exits silently with 141 on a broken pipe`, () =>
       withServer(
         fakeService({
           ...streaming,
@@ -73,7 +73,7 @@ suite("how weft ends", () => {
     ["network inspect web", 1],
     ["--help", 1],
   ] as const) {
-    test(`weft ${line} reports that its output cannot be written`, () =>
+    test(`weft ${line} reports a failed write to stdout`, () =>
       withServer(fakeService(streaming).service, async ({ socketPath }) => {
         const full = openSync("/dev/full", "w");
         const child = start(socketPath, line, ["ignore", full, "pipe"]);
@@ -84,7 +84,7 @@ suite("how weft ends", () => {
       }));
   }
 
-  test("an error message that cannot be written does not change the exit status", () =>
+  test("keeps the exit code when writing to stderr fails", () =>
     withServer(fakeService().service, async ({ socketPath }) => {
       for (const [line, status] of [
         ["foo", 2],

@@ -6,7 +6,7 @@ import { CliContext } from "../../src/cli/context.ts";
 import { weftProgram } from "../../src/cli/program.ts";
 import { weft } from "./cli-fixture.ts";
 
-/** A command without subcommands, and the words that select it. */
+/** A command with no subcommands, and its path from the root command. */
 interface Leaf {
   readonly path: readonly string[];
   readonly command: Command;
@@ -33,18 +33,18 @@ function leavesOf(command: Command, path: readonly string[]): readonly Leaf[] {
   return below.flatMap((one) => leavesOf(one, [...path, one.name()]));
 }
 
-/** The exit status for a wrong command line. */
+/** Returns the command's exit code for usage errors. */
 const wrongUsage = ({ path }: Leaf): number =>
   ["run", "exec", "container run", "container exec", "lab exec", "service exec"].includes(path.join(" "))
     ? 125
     : 2;
 
-/** Enough operands for the command. */
+/** Returns a placeholder for each required argument. */
 function operandsOf({ command }: Leaf): readonly string[] {
   return command.registeredArguments.filter(({ required }) => required).map(() => "web");
 }
 
-/** Asserts that a command line is refused with a message, before the daemon gets a request. */
+/** Asserts that the arguments cause a usage error without any request to the daemon. */
 async function assertRefused(leaf: Leaf, words: readonly string[], why: RegExp): Promise<void> {
   const { status, stdout, stderr, calls } = await weft([...leaf.path, ...words]);
   assert.match(stderr, why);
@@ -61,7 +61,7 @@ for (const leaf of leaves)
     const { command, path } = leaf;
     const see = `see \`weft ${escaped(path.join(" "))} --help\``;
 
-    test("refuses an unknown option", () =>
+    test("rejects an unknown option", () =>
       assertRefused(
         leaf,
         ["--no-such-option", ...operandsOf(leaf)],
@@ -70,7 +70,7 @@ for (const leaf of leaves)
 
     const required = command.registeredArguments.filter((one) => one.required);
     if (required.length > 0)
-      test("refuses a missing operand", () =>
+      test("rejects a missing argument", () =>
         assertRefused(
           leaf,
           required.slice(1).map(() => "web"),
@@ -78,7 +78,7 @@ for (const leaf of leaves)
         ));
 
     if (!command.registeredArguments.some(({ variadic }) => variadic))
-      test("refuses too many operands", () =>
+      test("rejects too many arguments", () =>
         assertRefused(
           leaf,
           [...command.registeredArguments.map(({ argChoices }) => argChoices?.[0] ?? "web"), "more"],
@@ -86,7 +86,7 @@ for (const leaf of leaves)
         ));
 
     for (const option of command.options.filter((one) => one.required))
-      test(`refuses ${option.long} without a value`, () =>
+      test(`rejects ${option.long} without a value`, () =>
         assertRefused(
           leaf,
           [nameOf(option)],

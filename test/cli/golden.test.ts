@@ -87,7 +87,7 @@ const service: Partial<AllOperations> = {
   ],
 };
 
-/** The command lines whose output is in test/cli/golden, by file. `node scripts/test.mjs --update cli/golden` rewrites the files. */
+/** Commands for each file in test/cli/golden. Regenerate: `node scripts/test.mjs --update cli/golden` */
 const files: Readonly<Record<string, readonly (readonly string[])[]>> = {
   "network-ls": [
     ["network", "ls"],
@@ -193,7 +193,7 @@ const files: Readonly<Record<string, readonly (readonly string[])[]>> = {
 };
 
 for (const [name, lines] of Object.entries(files)) {
-  test(`the output is the same as in golden/${name}.txt`, async () => {
+  test(`output matches golden/${name}.txt`, async () => {
     let text = "";
     for (const argv of lines) text += await transcript(argv);
     const file = path.join(folder, `${name}.txt`);

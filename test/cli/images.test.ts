@@ -1,4 +1,4 @@
-// The commands for images, logins, volumes, secrets and stacks, with a fake daemon.
+// Tests the image, login, volume, secret and stack commands against a fake daemon.
 import assert from "node:assert/strict";
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { type Call, sampleImage, sampleTask, sampleWebService } from "../api/fak
 import { temporaryFolder } from "../store/temporary-folder.ts";
 import { type Use, weft } from "./cli-fixture.ts";
 
-/** A user without any login. */
+/** Environment for a user with no registry credentials. */
 const stranger = { HOME: "/not/there", XDG_RUNTIME_DIR: "/not/there" };
 const typed = (line: string, use: Use = {}) => weft(line.split(" "), { env: stranger, ...use });
 const hello = btoa("hello");
@@ -36,7 +36,7 @@ for (const [line, ...expected] of [
   ["rm -fv web", ["removeContainer", "web", { force: true }]],
   ["config rm site", ["removeConfig", "site"]],
 ] satisfies (readonly [string, ...Call[]])[])
-  test(`the requests of weft ${line}`, async () => {
+  test(`weft ${line} sends the expected requests`, async () => {
     const { calls } = await typed(line, { input: "hello" });
     assert.deepEqual(
       calls.map((call) => call.filter((part) => !(part instanceof AbortSignal))),
@@ -44,7 +44,7 @@ for (const [line, ...expected] of [
     );
   });
 
-test("run pulls as --pull says, and nothing for a program of the host", async () => {
+test("run honors --pull and skips the pull with --rootfs", async () => {
   for (const [options, expected] of [
     ["nginx", [true]],
     ["--pull always nginx", [false]],
@@ -61,7 +61,7 @@ test("run pulls as --pull says, and nothing for a program of the host", async ()
   }
 });
 
-test("a pull that fails or breaks off is an error, and only a program of the host gets the line with --rootfs", async () => {
+test("reports a failed or interrupted pull, suggesting --rootfs only if the name is a host binary", async () => {
   const failing = (...steps: readonly PullProgress[]): Use => ({
     env: { ...stranger, PATH: "/bin" },
     service: {
@@ -84,7 +84,7 @@ test("a pull that fails or breaks off is an error, and only a program of the hos
   );
 });
 
-test("the list of images has a row for each tag, and one for an image without a tag", async () => {
+test("image ls prints one row per tag and one per untagged image", async () => {
   const images = () => [
     { ...sampleImage, RepoTags: ["nginx:1", "host:5000/mine:2"] },
     { ...sampleImage, RepoTags: [] },
@@ -99,7 +99,7 @@ test("the list of images has a row for each tag, and one for an image without a 
   assert.equal((await listed("-q")).split("\n").length, 4);
 });
 
-test("volume rm -f overlooks only a missing volume", async () => {
+test("volume rm -f ignores a missing volume but not other errors", async () => {
   for (const [options, code, expected] of [
     ["-f v", "VOLUME_NOT_FOUND", 0],
     ["v", "VOLUME_NOT_FOUND", 1],
@@ -118,7 +118,7 @@ async function loggedIn(t: TestContext) {
   return env;
 }
 
-test("a login that the registry accepts is kept for the user alone, and goes only to this registry", async (t) => {
+test("login stores only valid credentials, with mode 0600, and sends them only to their registry", async (t) => {
   const env = await loggedIn(t);
   const file = join(env.HOME, ".config/weft/auth.json");
   const checkAuth = () => Promise.reject(new WeftError("LOGIN_FAILED", "no"));
@@ -143,7 +143,7 @@ for (const [line, why] of [
   ["login -u a --password-stdin", /needs a user name and a password/],
   ["login -u a", /cannot prompt without a terminal/],
 ] as const)
-  test(`weft ${line} is refused`, async () => {
+  test(`rejects weft ${line}`, async () => {
     const { stderr, calls } = await typed(line);
     assert.match(stderr, why);
     assert.deepEqual(calls, []);
@@ -155,14 +155,14 @@ const composeFile = `services:
     volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro", "/srv:/srv"]
 `;
 
-/** Returns what the daemon gets of a deployment. */
+/** Runs `stack deploy` and returns the request that the daemon received. */
 async function deployed(options: string, env: NonNullable<Use["env"]>) {
   const { calls, stderr } = await typed(`stack deploy -d -c - ${options}a`, { env, input: composeFile });
   const request = calls.find(([name]) => name === "deployStack")?.[2];
-  return { stderr, ...(request as StackSpec & { readonly Registries: RegistryAccess }) }; // the route has checked it
+  return { stderr, ...(request as StackSpec & { readonly Registries: RegistryAccess }) }; // validated by the route
 }
 
-test("a deployment shares a login only on request", async (t) => {
+test("stack deploy shares credentials only with --with-registry-auth", async (t) => {
   const env = await loggedIn(t);
   for (const [options, WithRegistryAuth, Resolve] of [
     ["", false, "always"],
@@ -176,14 +176,14 @@ test("a deployment shares a login only on request", async (t) => {
   assert.match((await deployed("--with-registry-auth ", stranger)).stderr, /no login at example.org/);
 });
 
-test("only --discovery-socket replaces Docker's socket, and nothing else", async () => {
+test("rewrites the Docker socket mount only with --discovery-socket, leaving other mounts alone", async () => {
   const sources = async (options: string) =>
     (await deployed(options, stranger)).Services[0]?.Container.Command.Mounts.map(({ Source }) => Source);
   assert.deepEqual(await sources(""), ["/var/run/docker.sock", "/srv"]);
   assert.deepEqual(await sources("--discovery-socket "), ["/run/weft/discovery/docker.sock", "/srv"]);
 });
 
-test("stack config prints the files as one, and needs no daemon", async (t) => {
+test("stack config prints the merged Compose files without contacting the daemon", async (t) => {
   const file = join(temporaryFolder(t), "later.yaml");
   writeFileSync(file, "services: { door: { image: door:$TAG } }");
   const { stdout, calls } = await typed(`stack config -c - -c ${file}`, {
@@ -194,7 +194,7 @@ test("stack config prints the files as one, and needs no daemon", async (t) => {
   assert.deepEqual(calls, []);
 });
 
-test("an update to the image that a service has says how to get a new build", async () => {
+test("service update suggests --force when the image name is unchanged", async () => {
   const Spec = ServiceSpec.parse({ Name: "web", Container: { Command: { Image: "mine" } } });
   const service = { service: async () => ({ ...sampleWebService, Spec }) };
   for (const [options, isTold] of [

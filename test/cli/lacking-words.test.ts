@@ -11,11 +11,11 @@ import { weft } from "./cli-fixture.ts";
 const subcommand = (command: Command, word: string) =>
   command.commands.find((one) => one.name() === word || one.aliases().includes(word));
 
-/** The first words that weft turns into other commands. The tests below try each. */
+/** Top-level Docker commands that weft rewrites to its own. Each is tested below. */
 const otherForms = ["images", "import", "load", "pull", "rmi", "tag"];
 
-// Each line of the fixture has a command of Docker 28's client, and the subcommands and options that its help lists.
-test("each word of Docker is either known to weft or has advice", () => {
+// Each fixture line has a Docker 28 CLI command, then the subcommands and options from its help.
+test("every Docker command and option is either supported or has a hint", () => {
   const program = weftProgram(new CliContext(processEnvironment));
   const wrong: string[] = [];
   for (const line of readFixture("docker-words.txt").trimEnd().split("\n")) {
@@ -50,7 +50,7 @@ for (const [line, message] of [
   ["service update -d web", /nothing to change/],
   ["stack rm -d shop", /always waits/],
 ] as const)
-  test(`weft ${line} says what to do, and changes nothing`, async () => {
+  test(`weft ${line} fails with a hint and sends no request`, async () => {
     const { status, stderr, calls } = await weft(line.split(" "));
     assert.match(stderr, message);
     assert.deepEqual([status, calls], [2, []]);
@@ -95,7 +95,7 @@ for (const [docker, own] of [
   ["stack ls -f name=shop", "stack ls --filter name=shop"],
   ["container stop --timeout 3 web", "stop -t 3 web"],
 ] as const)
-  test(`weft ${docker} does what weft ${own} does`, async () => {
+  test(`weft ${docker} is equivalent to weft ${own}`, async () => {
     const outcome = await weft(docker.split(" "));
     assert.equal(outcome.status, 0, outcome.stderr);
     assert.deepEqual(outcome, await weft(own.split(" ")));

@@ -14,7 +14,7 @@ const refuse = async () => {
   throw notFound;
 };
 
-test("an error of the daemon is printed on one line, and the exit status is 1", async () => {
+test("prints a daemon error on one line and exits 1", async () => {
   const { status, stdout, stderr } = await weft(["network", "create", "web"], {
     service: { createNetwork: refuse },
   });
@@ -24,7 +24,7 @@ test("an error of the daemon is printed on one line, and the exit status is 1", 
   );
 });
 
-test("an error message with line breaks is printed on one line", async () => {
+test("collapses a multi-line error message into one line", async () => {
   const createNetwork = async () => {
     throw new WeftError("KERNEL", "one\n  two\n");
   };
@@ -32,7 +32,7 @@ test("an error message with line breaks is printed on one line", async () => {
   assert.equal(stderr, "weft: one; two\n");
 });
 
-test("run ends with 125 after an error of the daemon", async () => {
+test("run exits 125 on a daemon error", async () => {
   const { status } = await weft(["run", "-d", "--rootfs", "/", "true"], {
     service: { createContainer: refuse },
   });
@@ -44,7 +44,7 @@ for (const [code, expected] of [
   ["COMMAND_NOT_EXECUTABLE", 126],
   ["LAUNCH", 125],
 ] as const) {
-  test(`run -d ends with ${expected} after the daemon's error ${code}`, async () => {
+  test(`run -d exits ${expected} on ${code}`, async () => {
     const createContainer = async () => {
       throw new WeftError(code, "it does not start");
     };
@@ -55,7 +55,7 @@ for (const [code, expected] of [
   });
 }
 
-test("without a daemon, the error says how to start it", async () => {
+test("suggests weft up when the daemon isn't running", async () => {
   const words = "weft: cannot reach the daemon at /not/there: is it running? start it with `weft up`\n";
   assert.deepEqual(await weftAt("/not/there", ["network", "ls"]), { status: 1, stdout: "", stderr: words });
   assert.deepEqual(await weftAt("/not/there", ["run", "-d", "--rootfs", "/", "true"]), {
@@ -65,7 +65,7 @@ test("without a daemon, the error says how to start it", async () => {
   });
 });
 
-test("--host overrides WEFT_HOST and the older WEFT_SOCKET. All take a path or a URL", async () => {
+test("prefers --host, then WEFT_HOST, then legacy WEFT_SOCKET, each as a path or URL", async () => {
   for (const host of ["/elsewhere", "unix:///elsewhere"]) {
     for (const [argv, env] of [
       [["-H", host], {}],
@@ -78,7 +78,7 @@ test("--host overrides WEFT_HOST and the older WEFT_SOCKET. All take a path or a
   }
 });
 
-test("the URL of a daemon elsewhere is refused", async () => {
+test("rejects a tcp:// daemon URL", async () => {
   const env = { WEFT_HOST: "tcp://10.0.0.1:2375" };
   const { status, stderr } = await weftAt("/not/there", ["network", "ls"], { env });
   assert.equal(status, 2);
@@ -89,7 +89,7 @@ test("the URL of a daemon elsewhere is refused", async () => {
   assert.equal((await weftAt("/not/there", ["__complete", "--", "network", "rm", ""], { env })).status, 0);
 });
 
-test("an error for one name does not stop the others, and the exit status is 1", async () => {
+test("continues with the remaining arguments after an error, then exits 1", async () => {
   const removeNetwork = async (name: string) => {
     if (name === "db") throw notFound;
   };
@@ -100,7 +100,7 @@ test("an error for one name does not stop the others, and the exit status is 1",
   );
 });
 
-test("inspect prints the objects that it finds, and an error for each other name", async () => {
+test("inspect prints the objects it finds and an error for each missing one", async () => {
   const network = async (name: string) => {
     if (name === "db") throw notFound;
     return sampleNetwork;
@@ -111,7 +111,7 @@ test("inspect prints the objects that it finds, and an error for each other name
   assert.deepEqual([status, stderr], [1, "weft: network db not found\n"]);
 });
 
-test("the error for an unknown field lists the fields", async () => {
+test("lists the valid fields when --format uses an unknown one", async () => {
   const { status, stderr } = await weft(["network", "inspect", "--format", "{{.IPAM.Foo}}", "web"]);
   assert.equal(stderr, "weft: --format: no field .IPAM.Foo: the fields are Driver, Options, Config\n");
   assert.equal(status, 2);
@@ -131,7 +131,7 @@ test("prune asks for confirmation", async () => {
   }
 });
 
-test("cluster join reads the token from standard input, where other users cannot see it", async () => {
+test("cluster join --token - reads the token from stdin and doesn't print it", async () => {
   const argv = ["cluster", "join", "--token", "-", "192.0.2.1"];
   const { status, stdout, calls } = await weft(argv, { input: `${sampleToken}\n` });
   assert.deepEqual(
@@ -141,13 +141,13 @@ test("cluster join reads the token from standard input, where other users cannot
   assert.ok(!stdout.includes(sampleToken));
 });
 
-test("the command to join protects the brackets of an IPv6 address from the shell", async () => {
+test("shell-quotes an IPv6 address in the printed join command", async () => {
   const joinToken = async () => ({ Token: "T", Manager: "[fd00::1]:2377" });
   const { stdout } = await weft(["cluster", "join-token", "worker"], { service: { joinToken } });
   assert.match(stdout, / weft cluster join --token T '\[fd00::1\]:2377'\n$/);
 });
 
-test("plan reports the error that the command would have", async () => {
+test("plan reports the error that the command would fail with", async () => {
   const plan = async () => ({
     Status: 404,
     Response: { message: "network db not found", code: "X" },
@@ -157,7 +157,7 @@ test("plan reports the error that the command would have", async () => {
   assert.deepEqual([status, stdout, stderr], [1, "", "weft: network db not found\n"]);
 });
 
-test("drift prints differences and ends with 1, or prints nothing and ends with 0", async () => {
+test("drift exits 1 and lists differences, or exits 0 silently if there are none", async () => {
   const sound = await weft(["drift"], { service: { drift: async () => [] } });
   assert.deepEqual([sound.status, sound.stdout], [0, ""]);
   const { status, stdout, stderr } = await weft(["drift"]);
@@ -166,7 +166,7 @@ test("drift prints differences and ends with 1, or prints nothing and ends with 
   assert.equal(stderr, "");
 });
 
-test("drift says in a few words what differs, however long the values are", async () => {
+test("drift summarizes differences briefly even for large values", async () => {
   const table = { kind: "nft-table", definition: { chains: "x".repeat(20_000) } };
   const drift = async () => [
     { Drift: "missing" as const, Object: "nft-table host inet weft", UsedBy: [], Expected: table },
@@ -197,16 +197,16 @@ test("drift says in a few words what differs, however long the values are", asyn
     ],
   );
   const all = await weft(["drift", "--format", "json"], { service: { drift } });
-  assert.ok(all.stdout.length > 40_000, "JSON has the values");
+  assert.ok(all.stdout.length > 40_000, "JSON output should include the full values");
 });
 
-test("drift --repair ends with 1 if something could not be repaired", async () => {
+test("drift --repair exits 1 if any repair fails", async () => {
   const repair = async () => ({ Repaired: ["link a"], Unrepaired: [{ Resource: "link b", Error: "EBUSY" }] });
   const { status, stdout, stderr } = await weft(["drift", "--repair"], { service: { repair } });
   assert.deepEqual([status, stdout, stderr], [1, "repaired link a\n", "weft: cannot repair link b: EBUSY\n"]);
 });
 
-test("doctor ends with 1 if there is a problem", async () => {
+test("doctor exits 1 if it finds a problem", async () => {
   const doctor = async () => [
     {
       Code: "kernel-feature" as const,
@@ -221,7 +221,7 @@ test("doctor ends with 1 if there is a problem", async () => {
   assert.equal((await weft(["doctor"])).status, 0);
 });
 
-test("version prints its own version without a daemon, and ends with 1", async () => {
+test("version prints the client version and exits 1 when the daemon is unreachable", async () => {
   const { status, stdout, stderr } = await weftAt("/not/there", [
     "version",
     "--format",
@@ -231,7 +231,7 @@ test("version prints its own version without a daemon, and ends with 1", async (
   assert.match(stderr, /^weft: cannot reach the daemon/);
 });
 
-test("logs prints output unchanged", async () => {
+test("logs prints container output unmodified", async () => {
   const time = "2026-11-21T16:07:06.123Z";
   const log = [
     `${time} stdout F a\u001b[1mb\n${time} stderr F bad\n${time} std`,
@@ -245,13 +245,13 @@ test("logs prints output unchanged", async () => {
   assert.equal(timed.stdout, `${time} a\u001b[1mb\n${time} two parts\n`);
 });
 
-test("wait prints the word unknown for an unknown exit status", async () => {
+test("wait prints 'unknown' when the exit code isn't known", async () => {
   const waitContainer = async (name: string) => ({ StatusCode: name === "a" ? 3 : null });
   const { status, stdout } = await weft(["wait", "a", "b"], { service: { waitContainer } });
   assert.deepEqual([status, stdout], [0, "3\nunknown\n"]);
 });
 
-test("only the owner can read a backup, and no partial file is left", () =>
+test("writes a backup with mode 0600 and leaves no temporary file", () =>
   withFolder(async (folder) => {
     const file = path.join(folder, "store.bak");
     assert.equal((await weft(["store", "backup", "--plaintext", file])).status, 0);
@@ -273,7 +273,7 @@ test("a failed backup leaves no file", () =>
     assert.deepEqual(readdirSync(folder), []);
   }));
 
-test("run and attach need root, and check that before they send a request", async () => {
+test("foreground run and attach check for root before sending any request", async () => {
   const run = await weft(["run", "--rootfs", "/", "true"], { isRoot: false });
   assert.deepEqual(
     [run.status, run.stderr, run.calls],
@@ -288,7 +288,7 @@ test("run and attach need root, and check that before they send a request", asyn
   assert.equal(detached.status, 0);
 });
 
-test("down ends no process of its own container in place of a daemon in another one", async () => {
+test("down doesn't kill a local process when the daemon's PID is from another container", async () => {
   const sleeping = spawn("sleep", ["1000"]);
   try {
     const info = {
@@ -315,7 +315,7 @@ test("down ends no process of its own container in place of a daemon in another 
   }
 });
 
-test("a plan lists each step once, also if the command names a thing twice", async () => {
+test("plan deduplicates steps when an argument is repeated", async () => {
   const Steps = [{ Step: "signal", Object: "process 7", Value: { signal: "SIGKILL" } }] as const;
   const plan = async () => ({ Status: 204, Response: null, Steps: [...Steps] });
   const { stdout } = await weft(["plan", "-f", "{{.Object}}", "rm", "-f", "web", "web"], {
@@ -325,13 +325,13 @@ test("a plan lists each step once, also if the command names a thing twice", asy
 });
 
 for (const subnets of ["0.0.0.0/24 0.0.0.0/24", "0.0.0.0/0 10.7.0.0/24", "fd07::/64 ::/0", "0::0/64 ::/80"])
-  test(`the subnets ${subnets} do not overlap, because an unspecified one means any free one`, async () => {
+  test(`doesn't treat ${subnets} as overlapping, since an all-zero subnet is auto-allocated`, async () => {
     const options = subnets.split(" ").flatMap((subnet) => ["--subnet", subnet]);
     const { status, stderr } = await weft(["network", "create", ...options, "web"]);
     assert.equal(status, 0, stderr);
   });
 
-test("network expose prints each domain, and each warning once", async () => {
+test("network expose prints each domain and deduplicates warnings", async () => {
   const exposeNetwork = async (name: string) => ({
     Domain: `${name}.weft.internal`,
     Warnings: ["no dnsmasq"],
@@ -343,7 +343,7 @@ test("network expose prints each domain, and each warning once", async () => {
   );
 });
 
-test("network ls has the column EXPOSED if some network is exposed", async () => {
+test("network ls shows the EXPOSED column when any network is exposed", async () => {
   const networks = () => [sampleNetwork, { ...sampleNetwork, Exposed: true as const }];
   const { stdout } = await weft(["network", "ls"], { service: { networks } });
   assert.match(stdout, / EXPOSED\n.* false\n.* true\n$/);

@@ -33,7 +33,7 @@ for (const [name, used, message] of [
   ["db.1", "db.1", /no such sandbox/],
   ["my", "my", /no such sandbox/],
 ] as const)
-  test(`${name} in the place of a sandbox means ${used}`, async () => {
+  test(`resolves the container argument ${name} to ${used}`, async () => {
     const { stderr, calls } = await weft(["top", name], { service });
     assert.equal(calls.findLast(([operation]) => operation === "containerProcesses")?.[1], used);
     assert.match(stderr, message);

@@ -10,7 +10,7 @@ import { weft } from "./cli-fixture.ts";
 const input = "name: db\nnetwork: app\nselect: {}\ningress: []\ntests:\n  - { expect: deny }\n";
 const apply = ["policy", "apply", "-f", "-"];
 
-test("a wrong file changes nothing, and the daemon's reasons get their lines", async () => {
+test("policy apply rejects an invalid file and maps daemon errors to line numbers", async () => {
   const wrong = await weft(apply, { input: `${input}mode: on\nother: 1` });
   assert.deepEqual(
     [wrong.status, wrong.calls, wrong.stderr.match(/stdin:\d+/g)],
@@ -23,7 +23,7 @@ test("a wrong file changes nothing, and the daemon's reasons get their lines", a
   assert.deepEqual([status, stderr], [1, `weft: stdin:6: ${problems[0]}\nweft: ${problems[1]}\n`]);
 });
 
-test("apply names the nodes that may lack the change, and a dry run the connections that it would cut", async () => {
+test("policy apply warns about unreachable nodes, and --dry-run lists connections it would drop", async () => {
   const report = {
     Changes: [{ Name: "db", Action: "updated" as const }],
     Warnings: ["policy db: select: nobody"],
@@ -45,7 +45,7 @@ test("apply names the nodes that may lack the change, and a dry run the connecti
   assert.match(JSON.stringify(dry.calls), /"DryRun":true/);
 });
 
-test("the list, the matrix and the flows are tables", async () => {
+test("policy ls, policy matrix and flows print tables", async () => {
   const words = async (...argv: string[]) =>
     (await weft(argv)).stdout.replaceAll(/ +/g, " ").trim().split("\n");
   assert.equal((await words("policy", "ls"))[1], "db app role=db enforce 1 rule - swarm");
@@ -62,7 +62,7 @@ test("the list, the matrix and the flows are tables", async () => {
     );
 });
 
-test("missing flows are warnings, and a name cannot control the terminal", async () => {
+test("flows warns about missing records and sanitizes control characters in names", async () => {
   const reports: FlowReport[] = [
     { ...sampleFlow, To: { Kind: "external", Name: "a\u001b[2J\nb", Address: "" } },
     { Type: "lost", Node: "east", Source: "web", Count: 9 },
@@ -73,7 +73,7 @@ test("missing flows are warnings, and a name cannot control the terminal", async
   assert.match(stderr, /east has left out 9 .* of web.*\n.*flows of west are missing: it is down/);
 });
 
-test("a suggestion allows the flows, and closes all else", () => {
+test("suggested policies allow the observed flows and deny everything else", () => {
   const { From: api, To: db } = sampleFlow;
   const outside = (Name: string, Address = Name): FlowEnd => ({ Kind: "external", Name, Address });
   const flow = (From: FlowEnd, To: FlowEnd, more: Partial<Flow>): Flow => ({
@@ -135,7 +135,7 @@ test("a suggestion allows the flows, and closes all else", () => {
   ]);
 });
 
-test("suggest does not watch a network that takes no policy", async () => {
+test("policy suggest rejects a network that doesn't support policies", async () => {
   const network = async () => ({ ...sampleNetwork, Name: "ha", NoPolicy: "it is a lan" });
   const { status, stdout, stderr } = await weft(["policy", "suggest", "ha", "--for", "1ms"], {
     service: { network },

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { weft } from "./cli-fixture.ts";
 
-/** Wrong command lines, with their exit status and message. None of them sends a request to the daemon. */
+/** Invalid command lines, with the expected exit code and message. None should reach the daemon. */
 const table: readonly (readonly [line: string, status: number, words: string])[] = [
   ["foo", 2, "unknown command 'foo'; see `weft --help`"],
   ["netwrk ls", 2, "unknown command 'netwrk' (Did you mean network?); see `weft --help`"],
@@ -291,7 +291,7 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
 ];
 
 for (const [line, status, words] of table) {
-  test(`weft ${line} ends with ${status} and its message`, async () => {
+  test(`weft ${line} exits ${status} with the expected message`, async () => {
     const outcome = await weft(line.split(" "));
     assert.equal(outcome.stderr, words === "" ? "" : `weft: ${words}\n`);
     assert.equal(outcome.status, status);

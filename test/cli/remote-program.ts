@@ -1,4 +1,4 @@
-// `weft` as on a laptop: it knows its daemon only as a source of byte streams, and it is not root. WEFT_HOST has the socket.
+// Runs `weft` as a non-root remote client that has only a byte stream to the daemon at WEFT_HOST.
 import { connect } from "node:net";
 import { Duplex } from "node:stream";
 import { CliContext, processEnvironment } from "../../src/cli/context.ts";

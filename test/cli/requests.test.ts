@@ -10,7 +10,7 @@ const container = (request: object, start = true): Call => [
   ContainerCreate.parse(request),
   { start },
 ];
-/** The request for a sandbox that runs `true` in the current directory. */
+/** The expected request for a container that runs `true` in the current directory. */
 const command = (request: object, own: object = {}): Call =>
   container({ ...request, Command: { Args: ["true"], Rootfs: "/", WorkingDir: "/home/me/here", ...own } });
 
@@ -20,7 +20,7 @@ const plan = async () => ({
   Steps: [],
 });
 
-/** Command lines and the requests that they send to the daemon. */
+/** Command lines and the daemon requests they should produce. */
 const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
   ["network create web", network({ Name: "web" })],
   ["network create -d macvlan web", network({ Name: "web", Driver: "macvlan" })],
@@ -385,7 +385,7 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
 ];
 
 for (const [line, ...expected] of table) {
-  test(`weft ${line} sends its requests`, async () => {
+  test(`weft ${line} sends the expected requests`, async () => {
     const { status, stderr, calls } = await weft(line.split(" "), {
       env: { HOME: "/me" },
       service: { plan },
@@ -396,7 +396,7 @@ for (const [line, ...expected] of table) {
   });
 }
 
-test("weft cluster ca rotate says that it does not wait for the end", async () => {
+test("cluster ca rotate reports that rotation continues in the background", async () => {
   const { status, stderr, calls } = await weft(["cluster", "ca", "rotate"]);
   assert.deepEqual([status, calls], [0, [["inspect"], ["rotateCa"]]]);
   assert.match(stderr, /goes on in the background/);

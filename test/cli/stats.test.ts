@@ -9,7 +9,7 @@ const sample = (Node: string, second: number, count: number) => ({
   ...{ CpuSeconds: count / 100, RxBytes: count },
 });
 
-test("rates come from two samples of the same node, and a restarted container has none", () => {
+test("computes rates from two samples on the same node, and omits them after a container restart", () => {
   const rates = withRates(
     [sample("a", 0, 100), sample("b", 0, 100)],
     [sample("a", 2, 200), sample("b", 2, 50), sample("c", 2, 50)],
@@ -21,7 +21,7 @@ test("rates come from two samples of the same node, and a restarted container ha
   );
 });
 
-test("the findings of all nodes are listed once, and a node that was not checked is a problem", () => {
+test("merges identical findings across nodes and reports an unchecked node as a problem", () => {
   const finding = (Found: string) =>
     ({ Code: "disk", Subject: "", Check: "disk", Level: "ok", Found, Advice: "" }) as const;
   const findings = clusterFindings([
@@ -35,7 +35,7 @@ test("the findings of all nodes are listed once, and a node that was not checked
   );
 });
 
-test("only a line's level gives it a colour", () => {
+test("colors lines by severity and sanitizes escape sequences in their text", () => {
   const lines = [{ text: "a\u001b[2J", level: "problem" }, { text: "b" }] as const;
   assert.equal(linesText(lines, true).split("\u001b").length, 3);
   assert.equal(linesText(lines, false).includes("\u001b"), false);

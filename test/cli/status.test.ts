@@ -17,7 +17,7 @@ const finding = (
 const statusWith = (Items: Finding[]) =>
   weft(["status"], { service: { clusterDoctor: async () => [{ Node: "east", Items }] } });
 
-test("the status begins with the problems, gives the same advice once, and exits with 1", async () => {
+test("status lists problems first, deduplicates advice and exits 1", async () => {
   const { status, stdout } = await statusWith([
     finding("note", "swap"),
     finding("warning", "disk", "free it"),
@@ -34,12 +34,12 @@ test("the status begins with the problems, gives the same advice once, and exits
   ]);
 });
 
-test("warnings are no failure, and many of them do not fill the screen", async () => {
+test("status exits 0 on warnings and truncates a long list of them", async () => {
   const { status, stdout } = await statusWith(
-    Array.from({ length: 15 }, (_, number) => finding("warning", `w${number}`, "mend it")),
+    Array.from({ length: 15 }, (_, number) => finding("warning", `w${number}`, "fix it")),
   );
   assert.equal(status, 0);
-  assert.match(stdout, /east: w11: found\n +mend it\nand 3 more: see weft doctor\n/);
+  assert.match(stdout, /east: w11: found\n +fix it\nand 3 more: see weft doctor\n/);
 });
 
 for (const [code, Scope] of [
@@ -48,7 +48,7 @@ for (const [code, Scope] of [
   ["NO_QUORUM", "node"],
   ["NODE_CLONED", "node"],
 ] as const)
-  test(`after ${code}, the status is that of one ${Scope}`, async () => {
+  test(`status falls back to the local ${Scope} on ${code}`, async () => {
     const service = {
       nodes: () => Promise.reject(new WeftError(code, "no")),
       doctor: async () => [finding("problem", "vxlan")],
@@ -58,7 +58,7 @@ for (const [code, Scope] of [
     assert.deepEqual([status, stdout.includes("one node's view")], [1, Scope === "node"]);
   });
 
-test("what only a worker says about the cluster has the worker's name", async () => {
+test("attributes a cluster finding to a worker if no manager also reports it", async () => {
   const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Role: "worker" } as const];
   const says = (Node: string, Check: string) => ({
     Node,
@@ -76,7 +76,7 @@ test("what only a worker says about the cluster has the worker's name", async ()
   ]);
 });
 
-test("a node's text makes no line of its own, and widens no other row", async () => {
+test("text from a remote node can't inject lines or widen other rows", async () => {
   const Items = [{ ...sampleSummary, Id: "a\nb", Status: "x".repeat(5000) }, sampleSummary];
   const event = { ...sampleEvent(1), Action: "a\nb" };
   const service = { clusterContainers: async () => [{ Node: "west", Items }], events: () => inTurn([event]) };

@@ -9,7 +9,7 @@ import { type ErrorCode, WeftError } from "../../src/core/index.ts";
 import { sampleTask, sampleWebService } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
-test("every ls and ps has --filter", () => {
+test("every ls and ps command supports --filter", () => {
   const all = (command: Command): Command[] => [command, ...command.commands.flatMap(all)];
   const lacking = all(weftProgram(new CliContext(processEnvironment)))
     .filter((command) => ["ls", "ps", "services"].includes(command.name()))
@@ -23,12 +23,12 @@ for (const [line, filters] of [
   ["node ps -f state=failed east west", { state: ["failed"], node: ["east", "west"] }],
   ["stack ps -f label=a shop", { label: ["weft.stack=shop", "a"] }],
 ] as const)
-  test(`weft ${line} asks for the tasks that it names`, async () => {
+  test(`weft ${line} sends the expected task filters`, async () => {
     const { calls } = await weft(line.split(" "));
     assert.deepEqual(calls.find(([name]) => name === "clusterTasks")?.[1], filters);
   });
 
-test("listings that the daemon does not filter are filtered by their columns", async () => {
+test("filters by column on the client for lists that the daemon doesn't filter", async () => {
   const names = async (filter: string) => {
     const { stdout, stderr } = await weft(["engine", "ls", "-f", "{{.Name}}", "--filter", filter]);
     return stdout + stderr;
@@ -52,13 +52,13 @@ for (const [fields, text] of [
   [{ Changed: at(-1), State: "pending", NotBefore: at(5) }, "restarts in 5 seconds"],
   [{ Changed: at(-9), State: "pending", NotBefore: at(-4) }, "pending for 9 seconds"],
 ] satisfies [Partial<Task>, string][])
-  test(`a task's state reads "${text}"`, async () => {
+  test(`formats task state as "${text}"`, async () => {
     const service = { clusterTasks: async () => [{ ...sampleTask, ...fields }] };
     const { stdout } = await weft(["node", "ps", "--format", "{{.CurrentState}}"], { service });
     assert.equal(stdout, `${text}\n`);
   });
 
-test("a template shows a task's image and ports, if it has any", async () => {
+test("--format exposes a task's image and ports when present", async () => {
   const Ports = [{ Published: 8080, Target: 80, Protocol: "tcp", Mode: "host" } as const];
   const service = {
     clusterTasks: async () => [{ ...sampleTask, Image: "nginx:1@sha256:1f", Ports }, sampleTask],
@@ -67,7 +67,7 @@ test("a template shows a task's image and ports, if it has any", async () => {
   assert.equal(stdout, "nginx:1|8080->80/tcp\n|\n");
 });
 
-test("service ls shows networks, and shortens a command unless --no-trunc is given", async () => {
+test("service ls shows networks and truncates the command unless --no-trunc is set", async () => {
   const { Spec } = sampleWebService;
   const Container = { ...Spec.Container, Command: { ...Spec.Container.Command, Args: ["x".repeat(40)] } };
   const service = { services: async () => [{ ...sampleWebService, Spec: { ...Spec, Container } }] };
@@ -113,7 +113,7 @@ for (const [code, isPrinted] of [
   ["NO_QUORUM", true],
   ["NOT_A_MANAGER", false],
 ] as const)
-  test(`a join ${isPrinted ? "warns" : "does not warn"} if the node then answers ${code}`, async () => {
+  test(`cluster join ${isPrinted ? "warns" : "does not warn"} if the follow-up inspect fails with ${code}`, async () => {
     const service = { inspect: () => Promise.reject(new WeftError(code, "the reason")) };
     const { stdout, stderr } = await weft(["cluster", "join", "--token", "t", "192.0.2.1"], { service });
     assert.match(stdout, /is now node/);

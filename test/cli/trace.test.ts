@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseTarget } from "../../src/cli/commands/trace.ts";
 
-test("a target is a name or an address, perhaps with a port and a protocol", () => {
+test("parses a trace target as a name or address with optional port and protocol", () => {
   for (const [text, To, Port, Protocol] of [
     ["db", "db", undefined, "tcp"],
     ["db.app:5432", "db.app", 5432, "tcp"],

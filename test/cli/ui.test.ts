@@ -10,7 +10,7 @@ import { type RunningUi, startUi } from "../ui/running-ui.ts";
 import { daemonOf, sampleCluster } from "../ui/sample-cluster.ts";
 import { weft, weftAt } from "./cli-fixture.ts";
 
-/** Runs the bundled command. Its xdg-open writes its argument into the file `opened`. */
+/** Runs the bundled `weft ui` with a fake xdg-open that writes its URL to the file `opened`. */
 function withUi(
   options: readonly string[],
   env: NodeJS.ProcessEnv,
@@ -24,7 +24,7 @@ function withUi(
   });
 }
 
-test("the browser's command line lacks the token, and leads to the page with its files", () =>
+test("serves the page and its assets without putting the token on the browser's command line", () =>
   withUi([], { DISPLAY: ":0" }, async ({ url }, opened) => {
     await until("the browser has started", () => existsSync(opened) && readFileSync(opened).length > 0);
     const address = readFileSync(opened, "utf8").trim();
@@ -47,17 +47,17 @@ for (const [env, warning] of [
   [{ BROWSER: "missing" }, /missing does not start/],
   [{ BROWSER: "/bin/false" }, /status 1/],
 ] as const)
-  test(`without a browser, ui says ${warning}`, () =>
-    withUi([], env, ({ errors }) => until("it warns", () => warning.test(errors()), errors)));
+  test(`ui warns with ${warning} when it can't open a browser`, () =>
+    withUi([], env, ({ errors }) => until("the warning is printed", () => warning.test(errors()), errors)));
 
-test("--listen chooses the address, a taken port is named, and --no-open tries no browser", () =>
+test("ui honors --listen and --no-open, and reports a port conflict", () =>
   withUi(["--no-open", "--listen", "127.0.0.2:0"], {}, async ({ url, errors }) => {
     const { stderr } = await weft(["ui", "--listen", new URL(url).host]);
     assert.match(stderr, /cannot listen on port \d+ of 127.0.0.2: another program uses it/);
     assert.equal(errors(), "");
   }));
 
-test("ui listens only on the loopback, and graph watches only for a while", async () => {
+test("rejects a non-loopback ui --listen address and an invalid graph --for duration", async () => {
   const wrong = [
     ..."0.0.0.0:80 [::]:80 192.0.2.1:80 127.example.org:80 :80 127.0.0.1 65536"
       .split(" ")
@@ -68,14 +68,14 @@ test("ui listens only on the loopback, and graph watches only for a while", asyn
   for (const words of wrong) assert.equal((await weftAt("/not/there", words)).status, 2, words.join(" "));
 });
 
-test("without a daemon, ui and graph print only why", async () => {
+test("ui and graph print only an error when the daemon is unreachable", async () => {
   for (const command of ["ui", "graph"]) {
     const { status, stdout, stderr } = await weftAt("/not/there", [command]);
     assert.deepEqual([status, stdout, stderr.includes("weft up")], [1, "", true]);
   }
 });
 
-test("graph prints the whole map, warns of what it lacks, and prints none after an error", async () => {
+test("graph prints the topology, warns about missing data, and prints no graph on error", async () => {
   const service = daemonOf(sampleCluster);
   const refuse = () => Promise.reject(new WeftError("NODE_UNREACHABLE", "not now"));
   assert.match(

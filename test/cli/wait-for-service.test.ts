@@ -15,7 +15,7 @@ const update = (
 });
 const broken = { Settled: false, Problems: ["no node fits"] };
 
-/** The states that a service goes through after a command has created version 5, and the command's error. */
+/** Each case: the service states observed after creating version 5, and the expected error output. */
 const cases: readonly (readonly [string, readonly Partial<Service>[], string])[] = [
   ["needs no update", [{}], ""],
   ["completes", [{ ...update("updating", 5), Settled: false }, update("completed", 5)], ""],
@@ -55,7 +55,7 @@ const cases: readonly (readonly [string, readonly Partial<Service>[], string])[]
 ];
 
 for (const [what, states, error] of cases)
-  test(`a change that ${what} ${error === "" ? "succeeds" : "fails"}`, async () => {
+  test(`service scale ${error === "" ? "succeeds" : "fails"} for a change that ${what}`, async () => {
     const remaining = [{}, ...states];
     const service = async () => ({
       ...sampleWebService,
@@ -69,7 +69,7 @@ for (const [what, states, error] of cases)
     assert.deepEqual([status, stderr, remaining], [error === "" ? 0 : 1, error, []]);
   });
 
-test("a command waits for each of its services, and then warns of their problems and closed ports", async () => {
+test("waits for every service to converge, then warns about problems and closed ports", async () => {
   const unsettled = new Set(["web", "db"]);
   const service = async (name: string) =>
     unsettled.delete(name)
@@ -89,7 +89,7 @@ test("a command waits for each of its services, and then warns of their problems
   );
 });
 
-test("a command with --detach does not wait", async () => {
+test("doesn't wait for convergence with --detach", async () => {
   const service = async () => ({ ...sampleWebService, Settled: false, Problems: ["no node fits"] });
   const { status, stderr } = await weft(["service", "scale", "-d", "web=2"], { service: { service } });
   assert.deepEqual([status, stderr], [0, ""]);

@@ -4,17 +4,17 @@ import path from "node:path";
 import { text } from "node:stream/consumers";
 import { repositoryFolder } from "../fixture-file.ts";
 
-/** The path of the bundled program. */
+/** Path to the bundled CLI. */
 export const weftProgram = path.join(repositoryFolder(), "dist/bundle/main.cjs");
 
-/** The output and the exit status of a program that has ended. */
+/** Output and exit code of a finished process. */
 export interface Ended {
   readonly status: number | null;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** A running `weft` in a process of its own. */
+/** A `weft` child process. */
 export class WeftProcess {
   readonly child: ChildProcess;
   readonly #ended: Promise<Ended>;
@@ -41,15 +41,15 @@ export class WeftProcess {
     );
   }
 
-  /** Writes `input`, closes standard input and waits for the end of the program. */
+  /** Writes `input`, closes stdin and waits for the process to exit. */
   end(input = ""): Promise<Ended> {
-    this.child.stdin?.on("error", () => {}); // it reads nothing
+    this.child.stdin?.on("error", () => {}); // ignore EPIPE
     this.child.stdin?.end(input);
     return this.#ended;
   }
 }
 
-/** Runs `weft` in a process of its own. */
+/** Runs `weft` as a child process and waits for it to exit. */
 export function runWeft(socketPath: string, argv: readonly string[], input?: string): Promise<Ended> {
   return new WeftProcess(socketPath, argv).end(input);
 }

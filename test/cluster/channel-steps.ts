@@ -1,4 +1,4 @@
-// What `weft service exec` and `weft port-forward` have to do with a task, whether weft, Docker or Podman runs it.
+// Shared `weft service exec` and `weft port-forward` checks for tasks run by weft, Docker or Podman.
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -12,13 +12,13 @@ import { Terminal } from "../e2e/daemon/terminal.ts";
 import { until } from "../e2e/until.ts";
 import type { TestNode } from "./test-cluster.ts";
 
-/** The command of a task that sends back what it gets on port 7 of its loopback, and says its host name on port 8. */
+/** Task command that serves echo on port 7, its hostname on port 8, and HTTP on 127.0.0.1:80. */
 export const echoTask = [
   ...["sh", "-c"],
   "echo begun; nc -ll -p 8 -e hostname & httpd -f -p 127.0.0.1:80 -h /etc & exec nc -ll -p 7 -e cat",
 ];
 
-/** A `weft` that runs in a node's network namespace, with what it has printed so far. */
+/** A `weft` process in a node's network namespace, with its output so far. */
 export class RunningWeft {
   readonly child: ChildProcess;
   readonly status: Promise<number | null>;
@@ -41,32 +41,32 @@ export class RunningWeft {
     return until(`weft prints ${words}`, () => all().includes(words), all);
   }
 
-  /** Returns the ports on which `weft port-forward` listens, in the order of its operands. */
+  /** Returns the local ports that `weft port-forward` is listening on, in argument order. */
   async ports(): Promise<readonly number[]> {
     await this.prints("Forwarding");
     return Array.from(this.stdout.matchAll(/^Forwarding 127\.0\.0\.1:(\d+)/gm), ([, port]) => Number(port));
   }
 }
 
-/** Connects to a port on a node's loopback. */
+/** Opens a TCP connection from inside a node, to loopback by default. */
 export function dial({ netns }: TestNode, port = 0, address = "127.0.0.1"): Socket {
   return new Socket({ fd: openTcpTo(netns, { address: parseAddress(address), port }), allowHalfOpen: true });
 }
 
-/** Sends bytes and the end of the input, and returns the whole answer. */
+/** Sends `bytes`, half-closes the socket, and returns the full response. */
 export function exchange(socket: Socket, bytes: Uint8Array | string = ""): Promise<Buffer> {
   return buffer(socket.end(bytes));
 }
 
-/** Waits until no process of a task has `words` in its command line. */
+/** Waits until no process in the task has `words` in its command line. */
 export function untilGone(manager: TestNode, task: string, words: string): Promise<void> {
   return until(
-    `${words} has ended`,
+    `${words} has exited`,
     async () => !(await manager.ok("service", "exec", task, "ps")).includes(words),
   );
 }
 
-/** Checks the streams, options, exit statuses, signals and terminal of a program in a task. */
+/** Verifies `service exec` stdio, options, exit codes, signals and TTY handling. */
 export async function checkExec(manager: TestNode, task: string): Promise<void> {
   const exec = ["service", "exec"];
   const script = "cat; echo $A $(pwd) $(id -u) >&2; exit 3";
@@ -78,10 +78,10 @@ export async function checkExec(manager: TestNode, task: string): Promise<void> 
     ),
     { status: 3, stdout: "in", stderr: "b /tmp 7\n" },
   );
-  assert.equal(await manager.ok(...exec, task, "cat"), "", "without -i, the input is empty");
+  assert.equal(await manager.ok(...exec, task, "cat"), "", "stdin should be empty without -i");
   const missing = await manager.weft(...exec, task, "no-such-program");
   assert.match(missing.stdout + missing.stderr, /no-such-program/);
-  assert.ok([126, 127].includes(missing.status ?? 0), `status ${missing.status}`); // some engines have only one of both
+  assert.ok([126, 127].includes(missing.status ?? 0), `status ${missing.status}`); // varies by engine
 
   const large = randomBytes(24_000_000).toString("base64");
   const copy = await runWeft(manager.socketPath, [...exec, "-i", task, "cat"], large);
@@ -95,7 +95,7 @@ export async function checkExec(manager: TestNode, task: string): Promise<void> 
     [...exec, "-i", task, "sh", "-c", "head -c 5; exit 3"],
     large,
   );
-  assert.deepEqual([early.status, early.stdout], [3, large.slice(0, 5)]); // Podman also reports the unread input
+  assert.deepEqual([early.status, early.stdout], [3, large.slice(0, 5)]); // Podman also reports unread input
 
   const trap = "trap 'echo caught; exit 9' INT; echo ready; while :; do sleep 0.1; done";
   const trapping = new RunningWeft(manager, ...exec, task, "sh", "-c", trap);
@@ -118,7 +118,7 @@ export async function checkExec(manager: TestNode, task: string): Promise<void> 
   await checkTerminal(manager, `weft service exec -it ${task} sh`);
 }
 
-/** Checks the size, a change of the size, Ctrl-C, long output and the exit status of a shell with a terminal. */
+/** Verifies an interactive shell's initial size, resizing, Ctrl-C, long output and exit code. */
 export async function checkTerminal(daemon: { readonly socketPath: string }, command: string): Promise<void> {
   const terminal = new Terminal(daemon, `tty; stty rows 31 cols 97; ${command}; echo "status $?"`);
   await terminal.shows("# ");
@@ -136,7 +136,7 @@ export async function checkTerminal(daemon: { readonly socketPath: string }, com
   assert.match(terminal.shown, /\n49999\n50000\n/);
 }
 
-/** Checks the forwarded ports of a task that runs {@link echoTask}. */
+/** Verifies port forwarding to a task running {@link echoTask}. */
 export async function checkForward(manager: TestNode, task: string): Promise<void> {
   const forward = new RunningWeft(manager, "port-forward", `0:${task}:7`, `0:${task}:80`, `0:${task}:9`);
   const [echo, web, closed] = await forward.ports();

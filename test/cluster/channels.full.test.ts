@@ -30,12 +30,12 @@ async function serve(manager: TestNode, constraint: string): Promise<string> {
   return (await settled(manager, "box"))[0]?.Name ?? "";
 }
 
-/** Returns how many descriptors a node's daemon has. */
+/** Returns the number of open file descriptors in a node's daemon. */
 async function descriptorsOf(node: TestNode): Promise<number> {
   return readdirSync(`/proc/${node.pid}/root/proc/${(await node.client.info()).Pid}/fd`).length;
 }
 
-test("exec, logs and port-forward reach a task on a worker, and leave nothing in the daemons", async ({
+test("exec, logs and port-forward reach a task on a worker without leaking file descriptors", async ({
   nodes,
 }) => {
   const [manager, worker, other] = nodes;
@@ -48,7 +48,10 @@ test("exec, logs and port-forward reach a task on a worker, and leave nothing in
   await checkExec(manager, "box");
   await checkForward(manager, "box");
   for (const [at, node] of [manager, worker].entries())
-    await until(`${node.name} has closed all`, async () => (await descriptorsOf(node)) <= (before[at] ?? 0));
+    await until(
+      `${node.name} is back to its initial fd count`,
+      async () => (await descriptorsOf(node)) <= (before[at] ?? 0),
+    );
 
   assert.match(
     await other.refusal("service", "exec", "box", "true"),
@@ -64,7 +67,9 @@ test("exec, logs and port-forward reach a task on a worker, and leave nothing in
   );
 });
 
-test("they reach a task on the manager itself, and a sandbox", async ({ nodes: [manager, worker] }) => {
+test("exec and port-forward reach a task on the manager, and port-forward a standalone container", async ({
+  nodes: [manager, worker],
+}) => {
   const task = await serve(manager, "==node1");
   assert.equal(await manager.ok("service", "exec", "box", "hostname"), task);
   await checkForward(manager, task);
@@ -83,7 +88,7 @@ test("they reach a task on the manager itself, and a sandbox", async ({ nodes: [
   await checkForward(worker, "plain");
 });
 
-test("many connections share a channel, and one that nobody reads holds up no other", async ({
+test("port-forward multiplexes many connections without head-of-line blocking", async ({
   nodes: [manager],
 }) => {
   await serve(manager, "==node2");
@@ -93,19 +98,19 @@ test("many connections share a channel, and one that nobody reads holds up no ot
   stuck.write(Buffer.alloc(100_000_000));
   const sockets = [];
   for (let count = 0; count < 100; count++) {
-    const socket = dial(manager, port).on("error", () => {}); // half of them get a reset
+    const socket = dial(manager, port).on("error", () => {}); // half will be reset
     socket.write(`${count}`);
     assert.equal(String((await once(socket, "data"))[0]), `${count}`);
     sockets.push(socket);
   }
   for (const socket of sockets.splice(50)) socket.resetAndDestroy();
   assert.equal(Buffer.concat(await Promise.all(sockets.map((one) => exchange(one, "x")))).length, 50);
-  assert.ok(stuck.writableLength > 0, "the daemons hold the writer back");
+  assert.ok(stuck.writableLength > 0, "the writer should be under backpressure");
   stuck.destroy();
   forward.child.kill("SIGKILL");
 });
 
-test("port-forward follows a service to its next task, also when a node is lost", async ({
+test("port-forward fails over to the replacement task after an update or node failure", async ({
   lab,
   nodes: [manager],
 }) => {
@@ -138,7 +143,7 @@ test("port-forward follows a service to its next task, also when a node is lost"
   forward.child.kill("SIGKILL");
 });
 
-test("a program ends when the manager's daemon dies, and a client hears of a worker's death", async ({
+test("exec fails if either daemon dies, and its process is killed if the manager's does", async ({
   lab,
   nodes: [manager],
 }) => {
@@ -159,16 +164,14 @@ test("a program ends when the manager's daemon dies, and a client hears of a wor
     assert.match(sleeper.stderr, /broke/);
     await lab.ok("start", node);
     await until(
-      "box answers",
+      "exec into box works again",
       async () => (await manager.weft("service", "exec", "box", "true")).status === 0,
     );
     await untilGone(manager, "box", "sleep 4321 1");
   }
 });
 
-test("each of two managers reaches a task, also the one that does not lead", async ({
-  nodes: [one, two],
-}) => {
+test("exec reaches a task from both the leader and a follower", async ({ nodes: [one, two] }) => {
   const task = await serve(one, "==node3");
   await one.ok("node", "promote", "node2");
   for (const manager of await byLeadership([one, two]))

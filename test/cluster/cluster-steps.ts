@@ -1,9 +1,9 @@
 import { until } from "../e2e/until.ts";
 import type { TestContainer, TestNode } from "./test-cluster.ts";
 
-/** Waits until each container reaches all others by their names. */
+/** Waits until every container can reach every other by name. */
 export async function allReached(containers: readonly TestContainer[]): Promise<void> {
-  for (const { agent } of containers) await agent; // their servers listen
+  for (const { agent } of containers) await agent; // wait until listening
   for (const from of containers)
     for (const to of containers)
       await until(`${from.name} reaches ${to.name}`, async () => {
@@ -13,7 +13,7 @@ export async function allReached(containers: readonly TestContainer[]): Promise<
       });
 }
 
-/** Replaces the cluster's key, and waits until all nodes have followed. */
+/** Rotates the cluster key and waits until all nodes have switched. */
 export async function rotateKeys({ client }: TestNode): Promise<void> {
   const [old] = (await client.clusterKeys()).Keys;
   await client.rotateClusterKeys();
@@ -23,7 +23,7 @@ export async function rotateKeys({ client }: TestNode): Promise<void> {
   });
 }
 
-/** Returns the IPv4 addresses that a node's guard knows as those of nodes, sorted. */
+/** Returns the sorted IPv4 node addresses that a node's overlay firewall allows. */
 export async function guardedNodes(node: TestNode): Promise<readonly string[]> {
   const listed = await node.exec("nft", "list", "set", "inet", "weft-overlay", "nodes4");
   return [...(listed.match(/(\d+\.){3}\d+/g) ?? [])].sort();

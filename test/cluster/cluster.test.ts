@@ -9,7 +9,7 @@ needsKernel("vxlan", "nftables bridge");
 const clusterTest = clusterTests();
 
 clusterTest(
-  "containers on different hosts find and reach each other by name, and a service answers on another node's port",
+  "containers reach each other by name across hosts, and the routing mesh forwards a published port",
   async ({ nodes }) => {
     const [one, , three] = nodes;
     await one.ok("network", "create", "-d", "overlay", "app");
@@ -17,7 +17,7 @@ clusterTest(
     const client = await three.run("client", "--network", "app");
     await web.agent;
     const agent = await client.agent;
-    await until("the name is found", async () => (await agent.name("web")).data.length > 0);
+    await until("web resolves", async () => (await agent.name("web")).data.length > 0);
     const [address = ""] = (await agent.name("web")).data;
     assert.equal(await agent.reach(address), client.address("ipv4"));
     const [network] = JSON.parse(await three.ok("network", "inspect", "-v", "app"));
@@ -26,7 +26,7 @@ clusterTest(
     );
     assert.deepEqual(places.sort(), ["client on node3", "web on node1"]);
 
-    // The same lab serves for a service, because a lab takes some seconds to start.
+    // Reuse the lab for the service test, since starting one takes several seconds.
     await one.ok(
       "service",
       "create",

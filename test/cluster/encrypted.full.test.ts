@@ -11,10 +11,10 @@ import { runningTasks, untilReached, webServer } from "./test-services.ts";
 needsKernel("vxlan", "nftables bridge", "ESP");
 
 const clusterTest = clusterTests();
-/** The pattern of the pings: "KKKK…" on the wire, if they are not encrypted. */
+/** Ping payload byte. It shows up as "KKKK…" on the wire if traffic isn't encrypted. */
 const pattern = "4b";
 
-/** Pings `to` until `work` has ended, and fails if a ping was lost. */
+/** Pings `to` while `work` runs, and fails on any packet loss. */
 async function losingNothing(
   from: TestContainer,
   to: TestContainer,
@@ -29,7 +29,7 @@ async function losingNothing(
   await end;
   const [, sent, received] = /(\d+) packets transmitted, (\d+) packets received/.exec(await printed) ?? [];
   assert.ok(Number(sent) > 5, `${sent} pings`);
-  assert.ok(Number(sent) - Number(received) <= 1, `${sent} sent, ${received} received`); // the last may be on its way
+  assert.ok(Number(sent) - Number(received) <= 1, `${sent} sent, ${received} received`); // last may be in flight
   const answered = new Set(
     Array.from((await printed).matchAll(/seq=(\d+)/g), ([, number]) => Number(number)),
   );
@@ -37,7 +37,7 @@ async function losingNothing(
     assert.ok(answered.has(number), `ping ${number} of ${sent} was lost`);
 }
 
-/** Waits until one container reaches another one. The first packets may come before the other host knows the sender. */
+/** Waits until `from` can ping `to`. Early packets may arrive before the peer learns of the sender. */
 function reached(from: TestContainer, to: TestContainer): Promise<void> {
   const ping = ["busybox", "ping", "-c", "1", "-W", "1", to.address("ipv4")] as const;
   return until(`${from.name} reaches ${to.name}`, () =>
@@ -49,7 +49,7 @@ function reached(from: TestContainer, to: TestContainer): Promise<void> {
 }
 
 clusterTest(
-  "nobody on the way reads an encrypted network, and new keys and restarts lose nothing",
+  "encrypts overlay traffic and drops no packets during key rotation or a daemon restart",
   async (scene) => {
     const [one, two] = scene.nodes;
     await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
@@ -63,12 +63,12 @@ clusterTest(
         await two.client.repair();
         await scene.lab.ok("kill", two.name);
         await scene.lab.ok("start", two.name);
-        // New keys wait only 45 s for a node that is down, and an emulated daemon can take longer to return.
+        // Key rotation waits only 45 s for a down node, and an emulated daemon can take longer to restart.
         const isReady = async () =>
           (await one.ok("node", "ls", "--format", "{{.Status}}"))
             .split("\n")
             .every((state) => /^ready$/i.test(state));
-        await until("the manager hears all nodes again", isReady);
+        await until("all nodes are ready again", isReady);
         await rotateKeys(one);
       });
       assert.ok(!wire.heard().some((frame) => frame.includes("KKKK")), "a ping was not encrypted");
@@ -79,7 +79,7 @@ clusterTest(
 );
 
 clusterTest(
-  "a host that leaves its last encrypted network comes back with new IPsec states",
+  "a host can rejoin an encrypted network, and removes its IPsec states when it leaves",
   async ({ nodes }) => {
     const [one, two] = nodes;
     await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
@@ -98,18 +98,18 @@ clusterTest(
   },
 );
 
-clusterTest("a host that has restarted is heard again on its encrypted network", async ({ lab, nodes }) => {
+clusterTest("restores encrypted connectivity after a host reboots", async ({ lab, nodes }) => {
   const [one, two] = nodes;
   await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
   const near = await one.run("near", "--network", "secret");
   const far = await two.run("far", "--network", "secret", "--restart", "always");
   await reached(near, far);
   await lab.ok("reboot", two.name);
-  // The host counts its packets from 1 again. Others would drop them as replayed if it had kept its keys.
+  // IPsec sequence numbers restart at 1, so without new keys, peers would drop the packets as replays.
   await reached(near, await two.container("far"));
 });
 
-clusterTest("deleted IPsec states are replaced by others", async ({ nodes }) => {
+clusterTest("recreates IPsec states after they are flushed", async ({ nodes }) => {
   const [one, two] = nodes;
   await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
   const near = await one.run("near", "--network", "secret");
@@ -120,7 +120,7 @@ clusterTest("deleted IPsec states are replaced by others", async ({ nodes }) => 
   await reached(far, near);
 });
 
-clusterTest("the routing mesh leads into an encrypted network", async ({ nodes: [one, two], outside }) => {
+clusterTest("the routing mesh works on an encrypted network", async ({ nodes: [one, two], outside }) => {
   await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
   const options = ["--network", "secret", "-p", "8080:80", "--constraint", "node.role==manager"];
   await one.ok("service", "create", "--name", "web", ...options, ...webServer);

@@ -6,24 +6,24 @@ import { type DockerRelease, newestDocker } from "../peers/docker-releases.ts";
 import { findProgram } from "../peers/programs.ts";
 import type { TestNode } from "./test-cluster.ts";
 
-/** A file with the folders of the Docker that a node has. It outlasts a reboot. */
+/** File holding the PATH entries for a node's Docker release. Persists across reboots. */
 const dockerPath = "/var/lib/docker-path";
 
-/** Returns the lines that start a Docker Engine on a node, or start it again, and wait until it answers. */
+/** Returns a script that starts Docker Engine on a node and waits until it responds. */
 export const startDocker = (
   options = "",
 ) => `dockerd --data-root /var/lib/docker-test --exec-root /run/docker-test ${options} \\
   > /run/dockerd.log 2>&1 &
 timeout 180 sh -c 'until docker version; do sleep 0.1; done' > /dev/null 2>&1 || { tail /run/dockerd.log >&2; false; }`;
-/** Returns the lines that end a node's Docker Engine by a signal, and wait for its end: another one refuses to start before. */
+/** Returns a script that signals dockerd and waits for it to exit, so that a new one can start. */
 export const endDocker = (signal: "KILL" | "TERM") => `pid=$(cat /run/docker.pid); kill -s ${signal} $pid
 timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"`;
 
-/** Runs a line of shell on a node. */
+/** Runs a shell command on a node. */
 export const shell = (lab: TestLab, { name }: TestNode, line: string) =>
   lab.ok("exec", name, "sh", "-c", `[ ! -e ${dockerPath} ] || PATH=$(cat ${dockerPath}):$PATH\n${line}`);
 
-/** Sets a node up as docs/guides/docker.md says, with the image `box`. */
+/** Sets up Docker on a node as described in docs/guides/docker.md, and imports the `box` image. */
 export async function addDocker(
   lab: TestLab,
   node: TestNode,
@@ -34,9 +34,9 @@ export async function addDocker(
   await node.ok("engine", "add", "docker");
 }
 
-/** Removes Docker's part from a node, and its daemon. */
+/** Removes the Docker integration from a node and stops dockerd. */
 export async function removeDocker(lab: TestLab, node: TestNode): Promise<void> {
-  // One by one, because Docker 20.10 miscounts a network's endpoints when many go at once.
+  // Remove one at a time: Docker 20.10 miscounts a network's endpoints on concurrent removal.
   await shell(lab, node, "docker ps -aq | xargs -r -n 1 docker rm --force");
   await node.ok("engine", "rm", "docker");
   assert.equal(await shell(lab, node, "docker network ls --quiet --filter driver=weft"), "");
@@ -47,17 +47,17 @@ export async function removeDocker(lab: TestLab, node: TestNode): Promise<void> 
   );
 }
 
-/** A Podman for a node. */
+/** A Podman version that can be installed on a node. */
 export interface PodmanRelease {
   readonly major: number;
-  /** Returns the lines of shell that make it the node's `podman`. */
+  /** Returns a script that installs this version as the node's `podman`. */
   install(): string;
 }
 
 /** Debian 12's Podman. */
 export const podman4Release: PodmanRelease = { major: 4, install: () => `test -x ${findProgram("podman")}` };
 
-/** conda-forge's Podman. It has its folders below its own prefix, so it is led to those that a distribution's Podman has. */
+/** conda-forge's Podman. It defaults to paths under its prefix, so point it at the standard ones. */
 export const podman5Release: PodmanRelease = {
   major: 5,
   install: () => `mkdir -p /etc/containers/containers.conf.d
@@ -71,7 +71,7 @@ network_config_dir = "/etc/containers/networks"
 END`,
 };
 
-/** Sets Podman up on a node as docs/guides/podman.md says, with the image `box`. Returns what `weft engine add` has printed. */
+/** Sets up Podman per docs/guides/podman.md and imports `box`. Returns the `weft engine add` output. */
 export async function addPodman(lab: TestLab, node: TestNode, release = podman4Release): Promise<string> {
   await shell(lab, node, release.install());
   const changes = await node.ok("engine", "add", "podman");
@@ -79,7 +79,7 @@ export async function addPodman(lab: TestLab, node: TestNode, release = podman4R
   return changes;
 }
 
-/** Starts Podman's API on a node, as podman.socket does. */
+/** Starts the Podman API service on a node, in place of podman.socket. */
 export async function startPodmanApi(lab: TestLab, node: TestNode): Promise<void> {
   await shell(
     lab,

@@ -1,11 +1,11 @@
-// The example of CONTRIBUTING.md: each node can post a note, all nodes get all notes, and the leader deletes old ones.
+// The CONTRIBUTING.md example: nodes post notes, every node receives them, and the leader expires them.
 import { z } from "zod";
 import { type ClusterFeature, ClusterTable, nodeRoute } from "../../src/cluster/index.ts";
 import { recordOf } from "../../src/store/index.ts";
 
 const lifetimeMs = 60_000;
 
-/** Each node's last note, by the node's id. */
+/** Each node's latest note, keyed by node ID. */
 export const noteTable = new ClusterTable({
   name: "notes",
   schema: recordOf({ text: z.string(), expires: z.number() }),
@@ -13,7 +13,7 @@ export const noteTable = new ClusterTable({
   endsWithNode: true,
 });
 
-/** A node posts its note by `managers.call(postNote, { Text })`. */
+/** A node posts its note with `managers.call(postNote, { Text })`. */
 export const postNote = nodeRoute({
   method: "POST",
   path: "/v1/notes",

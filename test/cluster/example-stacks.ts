@@ -1,4 +1,4 @@
-// The stacks in examples/, as a user deploys them: from a real registry with a login.
+// Deploys the stacks in examples/ as a user would, from a real registry that requires authentication.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
@@ -11,13 +11,13 @@ import { registryLogin, TestRegistry } from "../peers/registry.ts";
 import { type ClusterScene, outsideAddresses } from "./test-cluster.ts";
 import { fetched, runningTasks, settled, startLoad } from "./test-services.ts";
 
-/** A user who is logged in at a registry, in a copy of an example's folder. */
+/** A user logged in to a registry, working in a copy of an example directory. */
 export interface ExampleUser {
   readonly registry: TestRegistry;
   readonly folder: string;
-  /** Runs a command on the manager, which must succeed. Returns its output and its warnings. */
+  /** Runs `weft` on the manager and asserts success. Returns stdout followed by stderr. */
   weft(args: readonly string[], env?: NodeJS.ProcessEnv): Promise<string>;
-  /** Writes the second Compose file, `test.yaml`. The examples name images of Docker Hub, which a test cannot reach. */
+  /** Writes the Compose override `test.yaml`, since tests can't pull the examples' Docker Hub images. */
   override(file: object): void;
 }
 
@@ -29,7 +29,7 @@ export async function withExample(
 ): Promise<void> {
   const registry = new TestRegistry(outside.netns, outsideAddresses.ipv4);
   try {
-    await outside.exec("ip", "link", "set", "lo", "up"); // the pushes come from the registry's own machine
+    await outside.exec("ip", "link", "set", "lo", "up"); // images are pushed from the registry host
     await registry.start();
     for (const { pid } of nodes) registry.trustOn(`/proc/${pid}/root`);
     const folder = join(registry.folder, name);
@@ -55,7 +55,7 @@ export async function withExample(
   }
 }
 
-/** Pushes the images of examples/shop. Returns a function that deploys it with a password. */
+/** Pushes the examples/shop images. Returns a function that deploys it with a given DB password. */
 export async function prepareShop({
   registry,
   folder,
@@ -81,7 +81,7 @@ export async function prepareShop({
   };
 }
 
-/** Deploys examples/shop, updates it, changes its secret, rolls it back and drains a node, while a client sends requests. */
+/** Runs examples/shop under load through an update, a secret rotation, a rollback and a node drain. */
 export function liveWithShop(scene: ClusterScene): Promise<void> {
   const { lab, nodes, outside } = scene;
   const [one, two, three] = nodes;
@@ -95,7 +95,7 @@ export function liveWithShop(scene: ClusterScene): Promise<void> {
         page = await fetched(outside, urls[0] ?? "");
         return new RegExp(`^shop ${version}: \\d+ starts, \\d+ visitors$`).test(page);
       };
-      await until(`version ${version} reaches the database and the cache`, isWhole, () => page);
+      await until(`version ${version} is connected to the database and cache`, isWhole, () => page);
       return Number(page.split(" ")[2]);
     };
 
@@ -108,7 +108,7 @@ export function liveWithShop(scene: ClusterScene): Promise<void> {
       assert.deepEqual((await deploy("first-password")).match(/.* updated/g), ["service shop_app updated"]);
       assert.equal(await starts(2), 6);
       assert.equal((await deploy("second-password")).match(/ updated/g)?.length, 3);
-      assert.equal(await starts(2), 9); // so the volume has kept its rows
+      assert.equal(await starts(2), 9); // the volume kept its rows
       for (const service of ["shop_db", "shop_app"]) await weft(["service", "rollback", "-q", service]);
       assert.equal(await starts(2), 12);
       await weft(["node", "update", "--availability", "drain", three.name]);
@@ -120,16 +120,14 @@ export function liveWithShop(scene: ClusterScene): Promise<void> {
         [failures, Object.keys(answers).filter((page) => !page.startsWith("shop "))],
         [[], []],
       );
-      console.log(
-        `${Object.values(answers).reduce((sum, count) => sum + count, 0)} requests, and none has failed`,
-      );
+      console.log(`${Object.values(answers).reduce((sum, count) => sum + count, 0)} requests, none failed`);
     }
     assert.match(
       await weft(["stack", "logs", "shop"]),
       /^shop_db\.1\.\w+@node2 .*ready to accept connections/m,
     );
 
-    // The second node runs a task with the secret. No worker has it, or the login, outside of the memory.
+    // node2 runs a task that uses the secret. No worker may write it or the registry credentials to disk.
     const [{ Id: database } = assert.fail()] = await runningTasks(one, "shop_db");
     assert.equal(
       readFileSync(`/proc/${two.pid}/root/var/lib/weft/run/secrets/${database}/0`, "utf8"),

@@ -1,4 +1,4 @@
-// The stacks in examples/, on nodes without Docker and Podman.
+// Runs the stacks in examples/ on nodes with neither Docker nor Podman.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,12 +13,12 @@ import { fetched, runningTasks } from "./test-services.ts";
 
 const clusterTest = clusterTests();
 
-clusterTest("the shop loses no request to an update, a new secret, a rollback and a drain", async (scene) => {
+clusterTest("the shop drops no requests during update, secret rotation, rollback or drain", async (scene) => {
   await liveWithShop(scene);
   assert.equal(await scene.nodes[1].ok("volume", "ls", "-q"), "shop_data");
 });
 
-/** Starts Pebble, the ACME server of Let's Encrypt's own tests. Every name leads it to `address`. */
+/** Starts Pebble, Let's Encrypt's ACME test server, with DNS that resolves every name to `address`. */
 async function startAcme({ netns }: TestPlace, folder: string, address: string) {
   const at = (name: string) => join(folder, name);
   makeCertificate(folder, "acme", outsideAddresses.ipv4);
@@ -33,7 +33,7 @@ async function startAcme({ netns }: TestPlace, folder: string, address: string) 
   };
   writeFileSync(at("pebble.json"), JSON.stringify({ pebble }));
   const onlyDns = ["-http01", "", "-https01", "", "-tlsalpn01", "", "-defaultIPv6", ""];
-  // Without these variables, Pebble tests its clients by pauses and by random refusals.
+  // Disable the delays and random nonce rejections that Pebble injects by default.
   const quickly = ["PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0"];
   const servers = [
     await startServer(netns, "pebble-challtestsrv", [...onlyDns, "-defaultIPv4", address], "Starting"),
@@ -48,7 +48,7 @@ async function startAcme({ netns }: TestPlace, folder: string, address: string) 
 }
 
 clusterTest(
-  "stock Traefik gets a certificate, loses no request to an update, and outlives the daemon",
+  "stock Traefik gets a certificate, drops no requests in an update, and survives a daemon restart",
   async (scene) => {
     const { lab, nodes, outside } = scene;
     const [one, two] = nodes;
@@ -126,13 +126,13 @@ clusterTest(
           await update;
         }
         assert.ok(hosts.size > 1, [...hosts].join());
-        console.log(`${requests} requests, and none has failed`);
+        console.log(`${requests} requests, none failed`);
 
         const before = await runningTasks(one, "door_traefik");
         await lab.ok("kill", one.name);
         await lab.ok("start", one.name);
         await deploy("new.example.org");
-        await until("Traefik has heard of the new name", isServed("new.example.org"), () => last);
+        await until("Traefik serves the new domain", isServed("new.example.org"), () => last);
         assert.deepEqual(await runningTasks(one, "door_traefik"), before);
         await weft(["stack", "rm", "door"]);
       } finally {
@@ -143,7 +143,7 @@ clusterTest(
 );
 
 clusterTest(
-  "stock Prometheus finds nodes, services and tasks, and scrapes the tasks",
+  "stock Prometheus discovers nodes, services and tasks, and scrapes the tasks",
   async ({ nodes: [one], outside }) => {
     await one.ok("network", "create", "-d", "overlay", "watched");
     const serve = "echo 'orders 1' > /tmp/metrics; exec httpd -f -h /tmp";

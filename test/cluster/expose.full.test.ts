@@ -6,7 +6,7 @@ import { fetched, settled, webServer } from "./test-services.ts";
 
 const clusterTest = clusterTests();
 
-/** Returns a page as a program of the node gets it, or an empty text. */
+/** Runs curl directly on the node. Returns the body, or an empty string on failure. */
 function curl(node: TestNode, args: string): Promise<string> {
   return shellOn(node, `curl --noproxy '*' -gs --max-time 2 ${args}`).catch(() => "");
 }
@@ -43,11 +43,13 @@ async function leftovers(node: TestNode): Promise<readonly string[]> {
 }
 
 clusterTest(
-  "a worker's programs find a service by systemd-resolved, and reach its tasks on another node",
+  "host processes resolve a service via systemd-resolved and reach its tasks on another node",
   async ({ lab, nodes: [manager, worker], outside }) => {
     installNameServers(worker);
     await startResolved(worker, ["DNS=192.0.2.53", "DNSSEC=yes", "DNSOverTLS=yes"]);
-    await until("resolved runs", () => shellOn(worker, "resolvectl status").then(Boolean, () => false));
+    await until("systemd-resolved is running", () =>
+      shellOn(worker, "resolvectl status").then(Boolean, () => false),
+    );
     await manager.ok("network", "create", "-d", "overlay", "--ipv6", "app");
     await manager.ok("network", "create", "-d", "overlay", "other");
     const tasks = await serveOnManager(manager, "shop_web", "app", 2);
@@ -70,7 +72,7 @@ clusterTest(
     const onHost = ["weft", "run", "--rm", "--network", "host", "--rootfs", "/var/lib/rootfs"];
     assert.match(await lab.ok("exec", worker.name, ...onHost, "wget", "-qO-", url), /^shop_web\./);
 
-    // A neighbour gets neither the names nor the VIP, also if it sends everything to the node.
+    // An external host can't resolve the names or reach the VIP, even if it routes through the node.
     const vip = await ask("shop_web.app.weft.internal");
     await outside.exec("ip", "route", "add", vip, "via", worker.ipv4);
     await assert.rejects(outside.exec("curl", "--noproxy", "*", "-s", "--max-time", "1", `http://${vip}/`));
@@ -83,7 +85,10 @@ clusterTest(
 
     await worker.exec("ip", "link", "delete", "weft-dns");
     await shellOn(worker, "resolvectl flush-caches");
-    await until("resolved has the new link", async () => (await namesFinding(worker)) === "ok");
+    await until(
+      "systemd-resolved uses the recreated link",
+      async () => (await namesFinding(worker)) === "ok",
+    );
 
     await lab.ok("kill", worker.name);
     await shellOn(worker, "resolvectl revert weft-dns; resolvectl flush-caches");
@@ -93,15 +98,15 @@ clusterTest(
 
     await manager.remove();
     await manager.ok("service", "rm", "shop_web");
-    await until("the tasks have ended", async () => (await manager.ok("ps", "-aq")) === "");
+    await until("the tasks are gone", async () => (await manager.ok("ps", "-aq")) === "");
     await manager.ok("network", "rm", "app");
-    await until("the worker has nothing left", async () => (await leftovers(worker)).length === 0);
+    await until("the worker has cleaned up", async () => (await leftovers(worker)).length === 0);
     assert.doesNotMatch(await shellOn(worker, "resolvectl status"), /weft\.internal/);
   },
 );
 
 clusterTest(
-  "dnsmasq answers with the printed line, but gives no container the names of another network",
+  "the suggested dnsmasq config works without exposing other networks' names to containers",
   async ({ nodes: [manager, , worker] }) => {
     installNameServers(worker);
     await shellOn(worker, "rm -f /etc/resolv.conf; echo nameserver 127.0.0.1 >/etc/resolv.conf");
@@ -125,7 +130,7 @@ clusterTest(
     const vip = await shellOn(worker, "dig +short web.app.weft.internal");
     await assert.rejects(near.exec("curl", "--noproxy", "*", "-s", "--max-time", "1", `http://${vip}/`));
 
-    // The task's node judges the host by its address.
+    // The task's node evaluates policies against the calling host's address.
     const apply = (ingress: string) =>
       shellOn(
         manager,

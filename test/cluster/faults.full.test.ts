@@ -1,4 +1,4 @@
-// Containers come and go on all nodes during a fault. Soon after it, each node knows exactly those that exist.
+// Injects faults during container churn, then checks that DNS converges quickly on every node.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
@@ -12,20 +12,20 @@ needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
 
-/** How long the cluster may take after a fault until all nodes know all containers, in ms. */
+/** Maximum time for all nodes to converge after a fault. */
 const settledMs = 30_000;
-/** How many containers can exist on a node at a time. */
+/** Maximum number of containers per node. */
 const containersOfNode = 17;
-/** How many containers start or stop during a fault. */
+/** Number of container creations and removals during each fault. */
 const manyChanges = 50;
 
-/** What a client may get for an answer while a daemon or the manager is away. */
+/** Errors that are expected while a daemon or the manager is down. */
 const expected = ["DAEMON_UNREACHABLE", "RESPONSE_LOST", "MANAGER_UNREACHABLE"] as const;
 
 const namesOn = (node: TestNode) =>
   Array.from({ length: containersOfNode }, (_, number) => `box${number}-${node.name}`);
 
-/** Containers without a command, which start and stop at random on all nodes until {@link end}. */
+/** Randomly creates and removes bare sandboxes on all nodes until {@link end} is called. */
 class Bustle {
   readonly #stop = new AbortController();
   readonly #work: Promise<unknown>;
@@ -33,16 +33,19 @@ class Bustle {
 
   constructor(nodes: readonly TestNode[]) {
     this.#work = Promise.all(nodes.map((node, seed) => this.#changeAll(node, seededBelow(seed))));
-    this.#work.catch(() => {}); // end() throws it
+    this.#work.catch(() => {}); // end() rethrows
   }
 
   /** Waits for {@link manyChanges} more changes. */
   async goesOn(): Promise<void> {
     const last = this.#changes + manyChanges;
-    await Promise.race([this.#work, until("containers come and go", () => this.#changes >= last)]);
+    await Promise.race([
+      this.#work,
+      until("enough containers have been created and removed", () => this.#changes >= last),
+    ]);
   }
 
-  /** Throws if a node refused a change for another reason than the fault. */
+  /** Stops the churn. Throws if any change failed for a reason unrelated to the fault. */
   async end(): Promise<void> {
     this.#stop.abort();
     await this.#work;
@@ -71,7 +74,7 @@ async function change({ client }: TestNode, Name: string): Promise<void> {
   }
 }
 
-/** Returns what a container finds by the names of all containers that can exist: `NAME ADDRESS`. */
+/** Resolves every possible container name from `from`. Returns sorted `NAME ADDRESS` pairs. */
 async function found(from: TestContainer, nodes: readonly TestNode[]): Promise<readonly string[]> {
   const agent = await from.agent;
   const answers = nodes.flatMap(namesOn).map(async (name) => {
@@ -81,7 +84,7 @@ async function found(from: TestContainer, nodes: readonly TestNode[]): Promise<r
   return (await Promise.all(answers)).flat().sort();
 }
 
-/** Returns the containers that exist, as {@link found} does. */
+/** Returns the containers that actually exist, in the same format as {@link found}. */
 async function existing(nodes: readonly TestNode[]): Promise<readonly string[]> {
   const networks = await Promise.all(nodes.map(({ client }) => client.network("app")));
   return networks
@@ -91,7 +94,7 @@ async function existing(nodes: readonly TestNode[]): Promise<readonly string[]> 
     .sort();
 }
 
-/** Returns what the node's kernel has for overlay networks and containers. */
+/** Snapshots the node's links, static neighbors, nftables rules and network namespaces. */
 async function traces(node: TestNode): Promise<readonly string[]> {
   const commands = [
     ["ip", "-brief", "link"],
@@ -102,7 +105,7 @@ async function traces(node: TestNode): Promise<readonly string[]> {
   return Promise.all(commands.map(([program, ...args]) => node.exec(program, ...args)));
 }
 
-/** Tests that the cluster survives `fault`, which may last until the nodes agree. */
+/** Registers a test that the cluster converges despite `fault`, which may stay in effect throughout. */
 function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) => Promise<void>): void {
   clusterTest(name, async (scene) => {
     const { lab, nodes } = scene;
@@ -122,11 +125,11 @@ function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) =>
     asking.push(await three.run("asks3", "--network", "app"));
     const all = await existing(nodes);
     const addresses = all.map((one) => one.split(" ")[1]);
-    assert.equal(new Set(addresses).size, addresses.length, `an address was given twice: ${all}`);
+    assert.equal(new Set(addresses).size, addresses.length, `an address was allocated twice: ${all}`);
     for (const from of asking) {
       let last: readonly string[] = [];
       await until(
-        `${from.name} finds exactly ${all}`,
+        `${from.name} resolves exactly ${all}`,
         async () => {
           last = await found(from, nodes);
           return last.join() === all.join();
@@ -135,14 +138,14 @@ function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) =>
       );
     }
     const took = Date.now() - end;
-    assert.ok(took < settledMs, `it took ${took} ms`);
+    assert.ok(took < settledMs, `convergence took ${took} ms`);
     for (const { client } of nodes) assert.deepEqual(await client.drift(), []);
 
     await lab.ok("heal");
     await Promise.all(nodes.map((node) => node.remove()));
     for (const { client } of nodes)
       for (const { Name } of await client.containers({ all: true })) await client.removeContainer(Name);
-    // After lost packets, TCP may pause for longer than the manager waits for a node's addresses.
+    // Retry: after packet loss, TCP backoff can exceed the manager's wait for a node to release addresses.
     let refusal = "";
     await until(
       "the network is removed",
@@ -153,11 +156,14 @@ function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) =>
       () => refusal,
     );
     for (const [i, node] of nodes.entries())
-      await until(`${node.name} is as before`, async () => (await traces(node)).join() === before[i]?.join());
+      await until(
+        `the kernel state of ${node.name} is restored`,
+        async () => (await traces(node)).join() === before[i]?.join(),
+      );
   });
 }
 
-faultTest("the daemons are killed one after the other", async ({ lab, nodes }, bustle) => {
+faultTest("converges after each daemon is killed in turn", async ({ lab, nodes }, bustle) => {
   for (const { name } of nodes) {
     await lab.ok("kill", name);
     await lab.ok("start", name);
@@ -166,26 +172,29 @@ faultTest("the daemons are killed one after the other", async ({ lab, nodes }, b
 });
 
 for (const percent of [10, 30])
-  faultTest(`${percent} % of the packets between two nodes are lost`, async ({ lab, nodes }, bustle) => {
+  faultTest(`converges with ${percent}% packet loss between two nodes`, async ({ lab, nodes }, bustle) => {
     await lab.ok("loss", nodes[0].name, nodes[2].name, `${percent}%`);
     await bustle.goesOn();
   });
 
-faultTest("a node is cut off from the two others", async ({ lab, nodes: [one, two, three] }, bustle) => {
+faultTest("converges after a network partition", async ({ lab, nodes: [one, two, three] }, bustle) => {
   for (const { name } of [one, two]) await lab.ok("cut", name, three.name);
-  await until("the manager notices it", async () => (await one.client.node(three.name)).Status === "down");
+  await until(
+    "the manager marks the node down",
+    async () => (await one.client.node(three.name)).Status === "down",
+  );
   await bustle.goesOn();
   await lab.ok("heal");
 });
 
-faultTest("all daemons are stopped, and started again", async ({ nodes, lab }, bustle) => {
+faultTest("converges after all daemons restart", async ({ nodes, lab }, bustle) => {
   await Promise.all(nodes.map(({ name }) => lab.ok("exec", name, "weft", "down")));
   await Promise.all(nodes.map(({ name }) => lab.ok("start", name)));
   await bustle.goesOn();
 });
 
 clusterTest(
-  "a node whose clock is 40 days late says so, and follows the manager when it is right",
+  "a node reports a 40-day clock skew and resyncs with the manager once it is fixed",
   async ({ lab, nodes: [one, , three] }) => {
     await one.ok("network", "create", "-d", "overlay", "app");
     const far = await one.run("far", "--network", "app");
@@ -193,7 +202,7 @@ clusterTest(
     const clock = `/proc/${three.pid}/root/var/lib/clock`;
     writeFileSync(clock, "-40d");
     await lab.ok("kill", three.name);
-    // weft needs a monotonic clock, which nobody can set.
+    // Fake only the wall clock. weft relies on the monotonic clock, which can't be set on a real host.
     const start = `export FAKETIME_TIMESTAMP_FILE=/var/lib/clock FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1
     LD_PRELOAD=$(ls /usr/lib/*/faketime/libfaketimeMT.so.1) exec weft up`;
     await lab.ok("exec", three.name, "sh", "-c", start);
@@ -201,12 +210,12 @@ clusterTest(
       (await three.client.doctor()).filter(
         ({ Check, Level }) => Check.startsWith("cluster:") && Level !== "ok",
       );
-    await until("the node names the clocks", async () =>
+    await until("doctor reports the clock skew", async () =>
       (await problems()).some(({ Found }) => /not yet valid.*: set the clocks of both machines$/.test(Found)),
     );
     const young = await three.run("young", "--network", "app");
     await until(
-      "containers find each other",
+      "the new container resolves the remote one",
       async () => (await (await young.agent).name("far")).data.length > 0,
     );
     await far.agent;
@@ -214,9 +223,9 @@ clusterTest(
       assert.equal(await (await from.agent).reach(far.address("ipv4")), from.address("ipv4"));
     await one.ok("network", "create", "-d", "overlay", "next");
     writeFileSync(clock, "+0");
-    await until("the node follows the manager", async () =>
+    await until("the node receives the new network", async () =>
       (await three.client.networks()).some(({ Name }) => Name === "next"),
     );
-    await until("the node has no problem", async () => (await problems()).length === 0);
+    await until("doctor reports no problems", async () => (await problems()).length === 0);
   },
 );

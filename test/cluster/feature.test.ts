@@ -18,7 +18,7 @@ async function clusterWith(features: readonly ClusterFeature[]) {
   return { cluster, manager, one, two };
 }
 
-test("the example feature's route writes a table that all nodes get, and its leader's job cleans up", async () => {
+test("the example feature replicates notes to all nodes and expires them on the leader", async () => {
   const { cluster, manager, one, two } = await clusterWith([noteFeature]);
   const post = (host: MemoryHost, Text: string) =>
     cluster.during(host.node.managers.call(postNote, { Text }));
@@ -45,7 +45,7 @@ test("the example feature's route writes a table that all nodes get, and its lea
   }, /posts notes too often/);
 });
 
-test("a table goes only to its audience, a watch wakes the leader's job, and the jobs that fail are listed", async () => {
+test("replicates a table only to its audience, triggers jobs on change, and reports failing jobs", async () => {
   const table = (name: string, audience: Audience) =>
     new ClusterTable({ name, schema: z.number(), audience });
   const [secret, own] = [table("secret", "managers"), table("own", "one node")];
@@ -87,17 +87,17 @@ test("a table goes only to its audience, a watch wakes the leader's job, and the
   );
 });
 
-test("two tables cannot have the same name", () => {
+test("rejects duplicate table names", () => {
   assert.throws(() => tablesWith([noteFeature, noteFeature]), /two tables have the folder notes\//);
 });
 
-test("CONTRIBUTING.md shows the example as it is", () => {
+test("the example in CONTRIBUTING.md matches example-feature.ts", () => {
   const read = (path: string) => readFileSync(join(repositoryFolder(), path), "utf8");
   const example = read("test/cluster/example-feature.ts");
   assert.ok(read("CONTRIBUTING.md").includes(example.slice(example.indexOf("const lifetimeMs"))));
 });
 
-test("the cluster's folder does not know the word service", () => {
+test("src/cluster contains no references to services", () => {
   const folder = join(repositoryFolder(), "src/cluster");
   const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) =>
     file.endsWith(".ts"),

@@ -10,17 +10,17 @@ import { withNetns } from "../netns-fixture.ts";
 
 const address = parseAddress("127.0.0.1");
 
-test("a probe tells a daemon that listens from a kernel that answers alone", async () => {
+test("distinguishes a listening daemon from a live host that refuses the connection", async () => {
   const server = createServer((socket) => socket.destroy()).listen(0, address);
   await once(server, "listening");
-  const { port } = server.address() as AddressInfo; // a TCP server's address
+  const { port } = server.address() as AddressInfo; // TCP listener
   assert.equal(await probeHost({ address, port }), "accepted");
   await once(server.close(), "close");
   assert.equal(await probeHost({ address, port }), "refused");
 });
 
-test("a host whose queue of connections is full counts as alive, and one that answers nothing does not", async () => {
-  // The daemon never accepts, and its own connections fill the queue.
+test("treats a host with a full accept queue as alive, and one that drops all packets as down", async () => {
+  // This server never calls accept(), and fills its backlog with its own connections.
   const program = `use IO::Socket::INET; $| = 1; $server = IO::Socket::INET->new(LocalAddr => "${address}", Listen => 1);
     push @held, IO::Socket::INET->new(PeerAddr => "${address}", PeerPort => $server->sockport) for 1..2;
     print $server->sockport; <STDIN>`;
@@ -46,7 +46,7 @@ test("a host whose queue of connections is full counts as alive, and one that an
   });
 });
 
-test("refusals count only while nothing else comes between them", async () => {
+test("resets the connection-refused timer on any other probe result", async () => {
   let now = 0;
   let result: ProbeResult = "refused";
   const probes = new HostProbes({ monotonic: () => now }, async () => result);
@@ -70,7 +70,7 @@ test("refusals count only while nothing else comes between them", async () => {
   assert.equal(await refusedSince(61_000, "refused"), 61_000);
 });
 
-test("a host gets two probes a second, however many ask, and only answers count", async () => {
+test("probes a host at most twice per second and records only probes that get a reply", async () => {
   let now = 0;
   const results: ProbeResult[] = ["accepted", "refused", "silent"];
   const probes = new HostProbes(

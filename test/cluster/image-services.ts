@@ -1,4 +1,4 @@
-// The tests of services with images. Docker and Podman both have to pass them.
+// Shared tests for image-based services, run against both Docker and Podman.
 import assert from "node:assert/strict";
 import { EngineApi, EngineTaskImages } from "../../src/engines/index.ts";
 import { MemoryStore } from "../../src/store/index.ts";
@@ -13,17 +13,17 @@ import { withExample } from "./example-stacks.ts";
 import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
 import { checkFailureReasons } from "./test-services.ts";
 
-/** A container engine in a lab. */
+/** A container engine installed on lab nodes. */
 export interface TestEngine {
   readonly program: "docker" | "podman";
   readonly version: string;
-  /** The command that builds an image in Docker's format, which can hold a health check. */
+  /** The command that builds a Docker-format image (the format that supports health checks). */
   readonly build: string;
-  /** Sets the engine up on a node, with the image `box`. */
+  /** Installs the engine and the `box` image on a node. */
   readonly add: (lab: TestLab, node: TestNode) => Promise<void>;
 }
 
-/** Returns a release of Docker as an engine for tasks. */
+/** Returns a test engine for a Docker release. */
 export function dockerForServices(release: DockerRelease): TestEngine {
   return {
     program: "docker",
@@ -33,7 +33,7 @@ export function dockerForServices(release: DockerRelease): TestEngine {
   };
 }
 
-/** Returns a release of Podman as an engine for tasks. */
+/** Returns a test engine for a Podman release. */
 export function podmanForServices(release: PodmanRelease): TestEngine {
   return {
     program: "podman",
@@ -46,7 +46,7 @@ export function podmanForServices(release: PodmanRelease): TestEngine {
   };
 }
 
-/** A web server whose page has the task's host name and the client's address. */
+/** A web server that responds with the task's hostname and the client's address. */
 const server = `mkdir -p /www/cgi-bin
 printf '#!/bin/sh\\necho; echo $(hostname) $REMOTE_ADDR' > /www/cgi-bin/who
 chmod +x /www/cgi-bin/who
@@ -56,19 +56,18 @@ exec httpd -f -p 0.0.0.0:80 -h /www`;
 const create = ["service", "create", "--stop-grace-period", "0s"];
 const onFirstNode = ["--constraint", "node.hostname==node1", "--restart-condition", "none"];
 
-/** Adds the tests for one engine. */
+/** Registers the tests for one engine. */
 export function imageServiceTests(engine: TestEngine): void {
   const clusterTest = clusterTests();
   let added: Promise<unknown> | undefined;
   const tests = {
-    "three replicas answer through the mesh and by their virtual IP": threeReplicas,
-    "a task runs only while its health check succeeds": healthChecks,
-    "a task gets the options of its service": options,
-    "a task keeps its own port over IPv6, its service's name, and the machines that it names":
-      ownNamesAndPorts,
-    "a task gets a private image by its digest, a secret and a volume": privateImage,
-    "weft runs an image that only the engine has": imageOfEngine,
-    "a task says why it could not start": failedStarts,
+    "three replicas are reachable through the routing mesh and the VIP": threeReplicas,
+    "a task is running only while its health check passes": healthChecks,
+    "applies service options to tasks": options,
+    "supports IPv6 host ports, a hostname equal to the service name, and --host entries": ownNamesAndPorts,
+    "runs a digest-pinned private image with a secret and a volume": privateImage,
+    "runs an image that exists only in the engine": imageOfEngine,
+    "reports why a task failed to start": failedStarts,
     "only unused images that weft pulled are garbage-collected": garbageCollection,
     "a failed task reports the cause": ({ nodes }: ClusterScene) =>
       checkFailureReasons(nodes[0], ["box"], {
@@ -80,8 +79,8 @@ export function imageServiceTests(engine: TestEngine): void {
     clusterTest(`${engine.program} ${engine.version}: ${name}`, async (scene) => {
       added ??= Promise.all(scene.nodes.map((node) => engine.add(scene.lab, node)));
       await added;
-      // Only nodes that answer get tasks.
-      await until("all nodes answer", async () =>
+      // Tasks are only scheduled on ready nodes.
+      await until("all nodes are ready", async () =>
         (await scene.nodes[0].client.nodes()).every(({ Status }) => Status === "ready"),
       );
       try {
@@ -103,7 +102,7 @@ async function threeReplicas({ lab, nodes, outside }: ClusterScene, { program }:
       pages.add((await get().catch(String)).trim());
       return nodes.every(({ name }) => pages.has(`${name} ${client}`));
     };
-    await until(`all tasks see ${client}`, hasAll, () => [...pages].join());
+    await until(`all tasks see client address ${client}`, hasAll, () => [...pages].join());
   };
   for (const { ipv4 } of nodes)
     await reachesAll(outsideAddresses.ipv4, () =>
@@ -156,7 +155,7 @@ async function privateImage(scene: ClusterScene, { program }: TestEngine): Promi
   });
 }
 
-/** Drives the engine directly, because a daemon would wait an hour before it removes anything. */
+/** Calls the engine directly, because the daemon waits an hour before removing an image. */
 async function garbageCollection(scene: ClusterScene, { program }: TestEngine): Promise<void> {
   const [one] = scene.nodes;
   const run = (args: string) => shell(scene.lab, one, `${program} ${args}`);
@@ -201,7 +200,7 @@ async function garbageCollection(scene: ClusterScene, { program }: TestEngine): 
   });
 }
 
-/** Podman's images come by a file. */
+/** Podman images have to be imported with `weft image load`. */
 async function imageOfEngine({ lab, nodes: [one] }: ClusterScene, { program }: TestEngine): Promise<void> {
   for (const word of ["first", "second"]) {
     await shell(
@@ -237,8 +236,8 @@ async function ownNamesAndPorts({ nodes: [one], outside }: ClusterScene): Promis
   );
   assert.match(await page, /^db /m);
 
-  // The node tells the managers of the machine some seconds after the start.
-  await until("a new network avoids the machine", async () => (await nextSubnet()) !== free);
+  // The node reports the --host address to the managers a few seconds after the task starts.
+  await until("new subnets avoid the --host address", async () => (await nextSubnet()) !== free);
   assert.doesNotMatch((await one.weft("doctor")).stdout, /leads to service|lost its network/);
 }
 
@@ -258,7 +257,7 @@ async function healthChecks({ lab, nodes: [one] }: ClusterScene, engine: TestEng
     const exec = `${engine.program} exec ${(await task())?.Name}`;
     await shell(lab, one, `${exec} touch /${name}`);
     await becomes("running");
-    await shell(lab, one, `${exec} rm /${name} || true`); // the task may end before the engine has answered
+    await shell(lab, one, `${exec} rm /${name} || true`); // the task may exit before exec returns
     await becomes("failed");
     assert.equal((await task())?.Message, "unhealthy: health check exited with code 1");
   }
@@ -300,17 +299,17 @@ async function failedStarts({ nodes: [one] }: ClusterScene): Promise<void> {
     assert.match(await one.refusal(...create, "--name", name, ...onFirstNode, ...words), reason);
 }
 
-/** Removes all services, and checks that no container stays. */
+/** Removes all services and checks that no containers are left behind. */
 async function removeServices({ lab, nodes }: ClusterScene, { program }: TestEngine): Promise<void> {
   const [{ client }] = nodes;
   for (const { Id } of await client.services()) await client.removeService(Id);
   for (const node of nodes)
     await until(
-      `${node.name} has no container`,
+      `${node.name} has no containers`,
       async () => (await shell(lab, node, `${program} ps -aq --filter label=weft.task; weft ps -aq`)) === "",
     );
   for (const { Id } of await client.networks({ filters: { driver: ["overlay"] } }))
-    await until("the manager has heard that the endpoints are gone", async () => {
+    await until("the manager sees that the endpoints are gone", async () => {
       const { Endpoints = [] } = await client.network(Id, { verbose: true });
       return Endpoints.length === 0;
     });

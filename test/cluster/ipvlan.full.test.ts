@@ -6,7 +6,6 @@ needsKernel("vxlan", "nftables bridge", "ipvlan");
 
 const clusterTest = clusterTests();
 
-clusterTest(
-  "three replicas on an ipvlan network get three addresses, and a machine on the LAN reaches each",
-  (scene) => checkReplicas(scene, "ipvlan"),
+clusterTest("each replica on an ipvlan network gets its own address, reachable from the LAN", (scene) =>
+  checkReplicas(scene, "ipvlan"),
 );

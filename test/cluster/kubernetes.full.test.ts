@@ -11,7 +11,7 @@ const clusterTest = clusterTests();
 
 const serviceAddress = "10.96.0.80";
 
-/** Two pods with web servers that answer their own names, one on each node, and their service. */
+/** A Service backed by two pods, one per node, that each serve their own name over HTTP. */
 const app = `
 ${["1", "2"]
   .map(
@@ -43,7 +43,7 @@ spec:
 `;
 
 clusterTest(
-  "pods of Kubernetes, containers of containerd and of weft reach each other on an overlay network",
+  "Kubernetes pods, containerd containers and weft containers communicate over an overlay network",
   async ({ lab, nodes: [one, two, three] }) => {
     for (const program of ["containerd", "ctr", "loopback"]) findProgram(program);
     const subnet = "10.244.0.0/16";
@@ -52,7 +52,7 @@ clusterTest(
     for (const { name, ipv4 } of [one, two])
       await lab.ok("exec", name, "sh", "-ec", startContainerd + startNode(ipv4, one.ipv4, subnet));
     const kube = (...args: readonly string[]) => lab.ok("exec", one.name, ...kubectl(), ...args);
-    await until("the nodes are there", async () =>
+    await until("both nodes are registered", async () =>
       /node1\s+node2/.test(await kube("get", "nodes", "-o=custom-columns=:metadata.name")),
     );
     await lab.ok("exec", one.name, "sh", "-ec", `${kubectl().join(" ")} apply -f - << 'END'\n${app}\nEND`);
@@ -67,7 +67,7 @@ clusterTest(
     const ctr = ["ctr", "run", "--rm", "--cni", "--snapshotter", "native", "localhost/box:1", "t1"];
     assert.equal(await lab.ok("exec", two.name, ...ctr, ...fetch, `http://${IPAddress}/`), "web-1");
 
-    // The service leads to both pods, also from one of them, and from a host that is no node of Kubernetes.
+    // The Service balances across both pods, whether the client is one of the pods or a non-Kubernetes host.
     const answers = new Set<string>();
     const service = {
       "a pod": () => fromPod(`http://${serviceAddress}/`),

@@ -1,4 +1,4 @@
-// Debian's keepalived and Avahi in containers on a network with the option `lan`.
+// Runs Debian's keepalived and Avahi in containers on an overlay network with the `lan` option.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync } from "node:fs";
@@ -23,7 +23,7 @@ const clusterTest = clusterTests();
 
 const floating = { ipv4: "10.20.0.250", ipv6: "fd20::250" } as const;
 
-/** keepalived's default times: an advertisement each second, and a new master after three are missed. */
+/** Uses keepalived's default timers: one advertisement per second, failover after three are missed. */
 const vrrp = (name: string, address: string) => `vrrp_instance ${name} {
   interface eth0
   virtual_router_id 51
@@ -47,7 +47,7 @@ const files = {
   "tmp/.keep": "",
 };
 
-/** Creates the network `ha`, and gives each node the programs. */
+/** Creates the `ha` network and installs the Debian rootfs on each node. */
 async function prepare({ lab, nodes }: ClusterScene): Promise<void> {
   const rootOf = ({ name }: TestNode) => join(lab.folder, "nodes", name, "debian");
   const [one, ...others] = nodes;
@@ -61,7 +61,7 @@ async function prepare({ lab, nodes }: ClusterScene): Promise<void> {
   await one.ok("network", "create", "-d", "overlay", "-o", "lan", ...subnets, ...reserved, "ha");
 }
 
-/** Starts a container on `ha` with a line for the shell. */
+/** Starts a container on `ha` that runs a shell command. */
 async function runDebian(
   node: TestNode,
   name: string,
@@ -88,11 +88,11 @@ async function runDebian(
   return node.container(name);
 }
 
-/** Whether an address answers one echo request within 0.2 s. */
+/** Whether an address replies to a single ping within 0.2 s. */
 function answers(from: TestPlace, address: string): Promise<boolean> {
   return from.exec("timeout", "0.2", findProgram("busybox"), "ping", "-c", "1", address).then(
     () => true,
-    () => false, // no answer is a result here
+    () => false, // a timeout is not an error
   );
 }
 
@@ -101,7 +101,7 @@ async function untilReached(from: TestPlace, addresses: readonly string[]): Prom
 }
 
 clusterTest(
-  "keepalived has one master, and its addresses move when the master's node is cut off",
+  "keepalived elects one master and fails over when the master's node is partitioned",
   async (scene) => {
     const { lab, nodes } = scene;
     const [one, two, three] = nodes;
@@ -123,7 +123,7 @@ clusterTest(
     const second = await start(two, "second");
     const untilFirstIsMaster = () =>
       until(
-        "only the first is master",
+        "only the first instance is master",
         async () => (await held(first)).length === 2 && (await held(second)).length === 0,
       );
     await untilFirstIsMaster();
@@ -147,7 +147,7 @@ clusterTest(
   },
 );
 
-clusterTest("Avahi finds a service on another node", async (scene) => {
+clusterTest("Avahi discovers a service on another node", async (scene) => {
   const [one, two] = scene.nodes;
   await prepare(scene);
   const start = (node: TestNode, name: string, then: string) =>
@@ -162,7 +162,7 @@ clusterTest("Avahi finds a service on another node", async (scene) => {
   let found = "";
   for (const family of ["IPv4", "IPv6"])
     await until(
-      `the service is found by ${family}`,
+      `the service is discovered over ${family}`,
       async () => {
         found = await two.ok("logs", "laptop");
         const [, address] =
@@ -173,7 +173,7 @@ clusterTest("Avahi finds a service on another node", async (scene) => {
     );
 });
 
-clusterTest("a node that has the network only for the routing mesh reaches the tasks", async (scene) => {
+clusterTest("a node that joins the network only for the routing mesh can reach the tasks", async (scene) => {
   const [one, , three] = scene.nodes;
   await prepare(scene);
   const server = ["--rootfs", "/var/lib/rootfs", "httpd", "-f", "-h", "/etc"];
@@ -202,7 +202,7 @@ clusterTest("a node that has the network only for the routing mesh reaches the t
         from.exec("curl", "-s", "-m", "1", `http://${address}:8080/passwd`).then(
           (text) => text.startsWith("root"),
           () => false,
-        ), // it is asked again
+        ), // until() retries
     );
   await untilReached(
     three,
@@ -210,7 +210,7 @@ clusterTest("a node that has the network only for the routing mesh reaches the t
   );
 });
 
-/** Sends broadcasts as fast as it can, until it is killed or 60 s have passed. */
+/** Sends broadcasts as fast as possible for 60 s, or until killed. */
 const floodProgram = `const socket = require("node:dgram").createSocket("udp4");
 const data = Buffer.alloc(1300);
 const send = () => socket.send(data, () => setImmediate(send));
@@ -219,52 +219,51 @@ socket.bind(() => {
   socket.connect(9, "10.20.0.255", () => { for (let i = 0; i < 100; i++) send(); });
 });
 setTimeout(process.exit, 60_000);`;
-/** The limit lets so many frames pass in 14 s. That is longer than gossip and the manager need to give a node up. */
+/**
+ * The number of frames the rate limit admits in 14 s, which is longer than gossip and the manager take to
+ * mark a node down.
+ */
 const floodedFrames = 15_000;
 
-clusterTest(
-  "a container that floods starves neither the nodes' messages nor its neighbours",
-  async (scene) => {
-    const { nodes } = scene;
-    const [one, two, three] = nodes;
-    await prepare(scene);
-    const [far, loud, calm] = [
-      await one.run("far", "--network", "ha"),
-      await two.run("loud", "--network", "ha"),
-      await two.run("calm", "--network", "ha"),
-    ];
-    await three.run("third", "--network", "ha");
-    const health = async () => ({
-      states: (await one.client.nodes()).map(({ Status }) => Status),
-      alive: await Promise.all(
-        nodes.map(async ({ client }) => {
-          const { Endpoints = [] } = await client.network("ha", { verbose: true });
-          return new Set(Endpoints.filter(({ NodeAlive }) => NodeAlive).map(({ Node }) => Node)).size;
-        }),
-      ),
-    });
-    const healthy = { states: ["ready", "ready", "ready"], alive: [3, 3, 3] };
-    await until("all nodes are well", async () => isDeepStrictEqual(await health(), healthy));
+clusterTest("a broadcast flood does not starve control plane traffic or other containers", async (scene) => {
+  const { nodes } = scene;
+  const [one, two, three] = nodes;
+  await prepare(scene);
+  const [far, loud, calm] = [
+    await one.run("far", "--network", "ha"),
+    await two.run("loud", "--network", "ha"),
+    await two.run("calm", "--network", "ha"),
+  ];
+  await three.run("third", "--network", "ha");
+  const health = async () => ({
+    states: (await one.client.nodes()).map(({ Status }) => Status),
+    alive: await Promise.all(
+      nodes.map(async ({ client }) => {
+        const { Endpoints = [] } = await client.network("ha", { verbose: true });
+        return new Set(Endpoints.filter(({ NodeAlive }) => NodeAlive).map(({ Node }) => Node)).size;
+      }),
+    ),
+  });
+  const healthy = { states: ["ready", "ready", "ready"], alive: [3, 3, 3] };
+  await until("all nodes are healthy", async () => isDeepStrictEqual(await health(), healthy));
 
-    loud.start(process.execPath, ["-e", floodProgram], { stdio: "inherit" });
-    const arrived = async () =>
-      Number(/eth0:\s*\d+\s+(\d+)/.exec(await far.exec("cat", "/proc/net/dev"))?.[1]);
-    await until("the flood has lasted", async () => {
-      assert.deepEqual(await health(), healthy);
-      return (await arrived()) > floodedFrames;
-    });
-    // These two have not talked yet, so they need a broadcast and a multicast.
-    await untilReached(
-      calm,
-      families.map((family) => far.address(family)),
-    );
-    const { stdout } = await two.weft("doctor");
-    assert.deepEqual(stdout.match(/frames of \S+/g), ["frames of loud"]);
-  },
-);
+  loud.start(process.execPath, ["-e", floodProgram], { stdio: "inherit" });
+  const arrived = async () => Number(/eth0:\s*\d+\s+(\d+)/.exec(await far.exec("cat", "/proc/net/dev"))?.[1]);
+  await until("enough flood frames have arrived", async () => {
+    assert.deepEqual(await health(), healthy);
+    return (await arrived()) > floodedFrames;
+  });
+  // These containers have not communicated yet, so they need an ARP broadcast and an NDP multicast.
+  await untilReached(
+    calm,
+    families.map((family) => far.address(family)),
+  );
+  const { stdout } = await two.weft("doctor");
+  assert.deepEqual(stdout.match(/frames of \S+/g), ["frames of loud"]);
+});
 
 clusterTest(
-  "a node that has moved its address to a bridge on its LAN stays on the overlay networks",
+  "overlay networks keep working after a node moves its address to a LAN bridge",
   async ({ nodes: [one, , three] }) => {
     await one.ok("network", "create", "-d", "overlay", "app");
     const [here, there] = [

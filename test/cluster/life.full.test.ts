@@ -8,13 +8,13 @@ needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
 
-/** Waits until the manager notices that a node does not answer. */
+/** Waits until the manager marks the node down. */
 function isDown(manager: TestNode, { name }: TestNode): Promise<void> {
   return until(`${name} is down`, async () => (await manager.client.node(name)).Status === "down");
 }
 
 clusterTest(
-  "containers start, stop and find each other while the manager is away",
+  "containers start, stop and discover each other while the manager is down",
   async ({ lab, nodes }) => {
     const [one, two, three] = nodes;
     await one.ok("network", "create", "-d", "overlay", "app");
@@ -36,22 +36,17 @@ clusterTest(
   },
 );
 
-clusterTest(
-  "all daemons are killed at once, and the containers find each other again",
-  async ({ lab, nodes }) => {
-    const [one] = nodes;
-    await one.ok("network", "create", "-d", "overlay", "app");
-    const containers = await Promise.all(
-      nodes.map((node) => node.run(`on-${node.name}`, "--network", "app")),
-    );
-    await allReached(containers);
-    await Promise.all(nodes.map(({ name }) => lab.ok("kill", name)));
-    await Promise.all(nodes.map(({ name }) => lab.ok("start", name)));
-    await allReached(containers);
-  },
-);
+clusterTest("restores connectivity after all daemons are killed simultaneously", async ({ lab, nodes }) => {
+  const [one] = nodes;
+  await one.ok("network", "create", "-d", "overlay", "app");
+  const containers = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, "--network", "app")));
+  await allReached(containers);
+  await Promise.all(nodes.map(({ name }) => lab.ok("kill", name)));
+  await Promise.all(nodes.map(({ name }) => lab.ok("start", name)));
+  await allReached(containers);
+});
 
-clusterTest("a worker leaves, and comes back as a new node", async ({ nodes }) => {
+clusterTest("a worker can leave and rejoin as a new node", async ({ nodes }) => {
   const [one, two, three] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   const stays = await one.run("stays", "--network", "app");
@@ -59,7 +54,10 @@ clusterTest("a worker leaves, and comes back as a new node", async ({ nodes }) =
   await allReached([stays, lonely]);
   assert.match(await three.refusal("cluster", "leave"), /sandboxes on this host use its networks: app/);
   await three.ok("cluster", "leave", "-f");
-  await until("its name is gone", async () => (await (await stays.agent).name("lonely")).data.length === 0);
+  await until(
+    "the container's DNS record is removed",
+    async () => (await (await stays.agent).name("lonely")).data.length === 0,
+  );
   assert.equal(await three.ok("ps", "--format", "{{.Names}}"), "lonely");
   assert.equal(await one.ok("node", "ls", "--format", "{{.Hostname}}"), "node1\nnode2");
   await lonely.remove();
@@ -69,7 +67,7 @@ clusterTest("a worker leaves, and comes back as a new node", async ({ nodes }) =
   await allReached([stays, back]);
 });
 
-clusterTest("a node gets another address, and all others reach its containers again", async ({ nodes }) => {
+clusterTest("restores connectivity after a node's IP address changes", async ({ nodes }) => {
   const [one] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   const containers = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, "--network", "app")));
@@ -83,23 +81,24 @@ clusterTest("a node gets another address, and all others reach its containers ag
   for (const node of nodes) assert.deepEqual(await guardedNodes(node), addresses);
   await one.ok("network", "create", "-d", "overlay", "next");
   for (const node of nodes)
-    await until(`${node.name} hears from the manager`, async () =>
+    await until(`${node.name} receives the new network`, async () =>
       (await node.client.networks()).some(({ Name }) => Name === "next"),
     );
-  // Heartbeats have a connection of their own, which may have waited at the manager's former address. A node counts as ready for
-  // some seconds without any, so the test waits for something that only a heartbeat tells.
+  // Heartbeats use a separate connection, which may be stuck on the manager's previous address. A node stays
+  // ready for a few seconds without heartbeats, so wait for a key rotation, which only a heartbeat can
+  // acknowledge.
   await until("the cluster has one key", async () => (await one.client.clusterKeys()).Keys.length === 1);
   await one.ok("cluster", "keys", "rotate");
   await until(
     "all nodes have reported the new key",
     async () => (await one.client.clusterKeys()).Lagging.length === 0,
   );
-  await until("the manager hears all nodes", async () =>
+  await until("all nodes are ready", async () =>
     (await one.client.nodes()).every(({ Status }) => Status === "ready"),
   );
 });
 
-clusterTest("a node that was removed is refused when it returns", async ({ lab, nodes }) => {
+clusterTest("rejects a removed node when it comes back online", async ({ lab, nodes }) => {
   const [one, two] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   const stays = await one.run("stays", "--network", "app");
@@ -110,7 +109,7 @@ clusterTest("a node that was removed is refused when it returns", async ({ lab, 
   await isDown(one, two);
   await one.ok("node", "rm", two.name);
   await lab.ok("start", two.name);
-  await until("node2 hears that it was removed", async () =>
+  await until("node2 learns that it was removed", async () =>
     (await two.client.doctor()).some(({ Found }) => Found.includes("was removed from the cluster")),
   );
   const agent = await stays.agent;
@@ -122,16 +121,16 @@ clusterTest("a node that was removed is refused when it returns", async ({ lab, 
   assert.notEqual(await agent.unreached(removed.address("ipv4")), undefined);
 });
 
-clusterTest("a node that died is hidden, and can be removed", async ({ nodes }) => {
+clusterTest("withdraws a dead node's DNS records and allows removing it", async ({ nodes }) => {
   const [one, , three] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   const stays = await one.run("stays", "--network", "app");
   const agent = await stays.agent;
   await three.ok(..."run -d --name dies --network app --rootfs /var/lib/rootfs sleep 100000".split(" "));
   const isFound = async () => (await agent.name("dies")).data.length > 0;
-  await until("its name is found", isFound);
-  process.kill(three.pid, "SIGKILL"); // ends everything on the node
-  await until("its name is hidden", async () => !(await isFound()));
+  await until("the container's name resolves", isFound);
+  process.kill(three.pid, "SIGKILL"); // kills the whole node
+  await until("the container's name no longer resolves", async () => !(await isFound()));
   await isDown(one, three);
   await one.ok("node", "rm", three.name);
 });

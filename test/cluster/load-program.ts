@@ -1,4 +1,5 @@
-// Fetches some URLs in turn, each request on a new connection, until the count is reached or standard input ends. Prints a LoadResult.
+// Load generator. Fetches URLs round-robin, one connection per request, until it reaches the request count or
+// stdin closes. Prints a LoadResult.
 import { get } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
@@ -32,6 +33,6 @@ async function client(): Promise<void> {
   }
 }
 
-await Promise.all(Array.from({ length: 4 }, client)); // busybox's server lets only nine connections wait
+await Promise.all(Array.from({ length: 4 }, client)); // busybox httpd has a listen backlog of nine
 console.log(JSON.stringify({ answers, failures }));
 process.stdin.destroy();

@@ -9,13 +9,12 @@ needsKernel("vxlan", "nftables bridge", "macvlan");
 
 const clusterTest = clusterTests();
 
-clusterTest(
-  "three replicas on a macvlan network get three addresses, and a machine on the LAN reaches each",
-  (scene) => checkReplicas(scene, "macvlan"),
+clusterTest("each replica on a macvlan network gets its own address, reachable from the LAN", (scene) =>
+  checkReplicas(scene, "macvlan"),
 );
 
 clusterTest(
-  "a task keeps its fixed address on the LAN when it moves, and nobody else gets it",
+  "a static LAN address follows a rescheduled task and stays reserved at zero replicas",
   async (scene) => {
     const { nodes, outside } = scene;
     const [manager] = nodes;
@@ -39,7 +38,7 @@ clusterTest(
     await manager.ok("node", "update", "--availability", "active", first.Node);
 
     await manager.ok("service", "scale", "dns=0");
-    await until("the task has ended", async () => (await endpointsOn(manager)).length === 0);
+    await until("the task has stopped", async () => (await endpointsOn(manager)).length === 0);
     const thief = ["run", "--network", "lan", "--ip", "198.18.0.53", "--rootfs", "/var/lib/rootfs", "true"];
     assert.match(
       await (nodes.find(({ name }) => name !== moved.Node) ?? manager).refusal(...thief),
@@ -48,20 +47,14 @@ clusterTest(
   },
 );
 
-clusterTest(
-  "a node without the configuration network says so, and gets the network with it",
-  async (scene) => {
-    const [manager, ...workers] = scene.nodes;
-    const lack = /configuration network "wire" does not exist: create it on this node/;
-    assert.match(await createLan(scene, "macvlan", workers), lack);
-    assert.match(await manager.ok("network", "ls"), /lan +macvlan +global, not on this node/);
-    assert.match((await manager.weft("doctor")).stdout, lack);
-    assert.match(
-      await manager.refusal("run", "--network", "lan", "--rootfs", "/var/lib/rootfs", "true"),
-      lack,
-    );
+clusterTest("a node reports a missing config-only network and recovers once it is created", async (scene) => {
+  const [manager, ...workers] = scene.nodes;
+  const lack = /configuration network "wire" does not exist: create it on this node/;
+  assert.match(await createLan(scene, "macvlan", workers), lack);
+  assert.match(await manager.ok("network", "ls"), /lan +macvlan +global, not on this node/);
+  assert.match((await manager.weft("doctor")).stdout, lack);
+  assert.match(await manager.refusal("run", "--network", "lan", "--rootfs", "/var/lib/rootfs", "true"), lack);
 
-    await manager.ok("network", "create", "--config-only", "-o", "parent=eth0", "wire");
-    await manager.run("late", "--network", "lan");
-  },
-);
+  await manager.ok("network", "create", "--config-only", "-o", "parent=eth0", "wire");
+  await manager.run("late", "--network", "lan");
+});

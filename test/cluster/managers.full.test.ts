@@ -1,4 +1,4 @@
-// One cluster of five nodes goes through the life of its managers. A service and its clients must not notice.
+// Takes one five-node cluster through manager promotion, failure and restore, with no service downtime.
 
 import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";
@@ -33,7 +33,7 @@ const roles = (manager: TestNode) =>
     .then((text) => text.split("\n").sort().join());
 const addresses: string[] = [];
 
-/** Gets more addresses on the workers than they have spare. */
+/** Allocates more addresses than the workers have prefetched, forcing requests to a manager. */
 async function allocateOnWorkers(each: number, afterEach = () => {}): Promise<void> {
   await Promise.all(
     nodes(4, 5).map(async (worker) => {
@@ -45,7 +45,7 @@ async function allocateOnWorkers(each: number, afterEach = () => {}): Promise<vo
   );
 }
 
-/** A test during which no request fails, no task of the service `steady` restarts, and no address is given twice. */
+/** Defines a test that also asserts no failed requests, `steady` task restarts or duplicate IPs. */
 function unnoticed(name: string, work: () => Promise<void>): void {
   test(name, async () => {
     const tasks = await steadyTasks();
@@ -92,7 +92,7 @@ after(async () => {
   await lab.remove();
 });
 
-unnoticed("a second manager moves the records to etcd, and every manager answers", async () => {
+unnoticed("adding a second manager migrates state to etcd, and all managers serve requests", async () => {
   const [one, two, three] = [node(1), node(2), node(3)];
   assert.match(await one.refusal("node", "demote", "node1"), /is the last manager/);
   const joining = [
@@ -118,7 +118,7 @@ unnoticed("a second manager moves the records to etcd, and every manager answers
   assert.match(await one.refusal("node", "rm", "-f", "node3"), /demote node3 first/);
 });
 
-test("etcd answers another manager's etcd, but no worker", async () => {
+test("etcd accepts peer connections from managers but not workers", async () => {
   const signer = new Manager(
     await readBackup(await buffer(node(1).client.backupCluster()), []),
     systemClock,
@@ -146,10 +146,10 @@ test("etcd answers another manager's etcd, but no worker", async () => {
   const ofEtcd = await signer.authority.certifyEtcd(idOf("manager"), request);
   assert.match(await members(2, ofEtcd), /peerURLs/);
   await assert.rejects(members(2, await signer.authority.renew({ id: idOf("worker") }, request)));
-  await assert.rejects(members(5, ofEtcd), "a worker's address gets no connection");
+  await assert.rejects(members(5, ofEtcd), "connections from workers are blocked");
 });
 
-unnoticed("the leader dies in the middle of 100 allocations and a rolling update", async () => {
+unnoticed("survives a leader crash during 100 allocations and a rolling update", async () => {
   const [leader, survivor = leader] = await byLeadership(nodes(1, 2, 3));
   await survivor.ok("service", "update", "-d", "--force", "rolling");
   let count = 0;
@@ -167,7 +167,7 @@ unnoticed("the leader dies in the middle of 100 allocations and a rolling update
   await byLeadership(nodes(1, 2, 3));
 });
 
-unnoticed("a manager that is cut off refuses changes, and the other managers go on", async () => {
+unnoticed("a partitioned manager rejects writes while the majority keeps working", async () => {
   const [leader, ...majority] = await byLeadership(nodes(1, 2, 3));
   for (const { name } of [...majority, ...nodes(4, 5)]) await lab.ok("cut", leader.name, name);
   await allocateOnWorkers(10);
@@ -183,7 +183,7 @@ unnoticed("a manager that is cut off refuses changes, and the other managers go 
   assert.equal((await leader.client.service("rolling")).Running, 3);
 });
 
-unnoticed("the managers' etcd follows a new CA, and starts again after its death", async () => {
+unnoticed("etcd picks up a rotated CA and restarts after a crash", async () => {
   const trusted = (one: TestNode) => lab.ok("exec", one.name, "cat", "/var/lib/weft/etcd/ca.pem");
   const former = await trusted(node(1));
   await node(2).ok("cluster", "ca", "rotate");
@@ -191,11 +191,11 @@ unnoticed("the managers' etcd follows a new CA, and starts again after its death
     await until(`${one.name} trusts only the new CA`, async () => !(await trusted(one)).includes(former));
   await byLeadership(nodes(1, 2, 3));
   for (const one of nodes(1, 2)) {
-    await until("etcd runs", () => etcdOf(lab, one) !== undefined);
+    await until("etcd is running", () => etcdOf(lab, one) !== undefined);
     process.kill(etcdOf(lab, one) ?? assert.fail(), "SIGKILL");
   }
   await until(
-    "the managers take changes",
+    "the managers accept writes",
     async () => (await node(1).weft("node", "update", "--label-add", "a=b", "node1")).status === 0,
   );
 });
@@ -204,7 +204,7 @@ unnoticed("the leader demotes itself and is promoted again", async () => {
   const [leader, other = leader] = await byLeadership(nodes(1, 2, 3));
   await Promise.all([leader.ok("node", "demote", "self"), allocateOnWorkers(10)]);
   await until(
-    "its copy of the secrets is gone",
+    "the demoted node's etcd data is deleted",
     () => !existsSync(join(lab.folder, "nodes", leader.name, "weft/etcd")),
   );
   assert.match(await leader.refusal("node", "ls"), /this node is a worker/);
@@ -212,11 +212,11 @@ unnoticed("the leader demotes itself and is promoted again", async () => {
   assert.equal(await roles(leader), "node1,node2,node3");
 });
 
-unnoticed("two of three managers are lost, the cluster is restored, and they return as workers", async () => {
+unnoticed("restores after losing two of three managers, which rejoin as workers", async () => {
   const one = node(1);
   await node(2).ok("cluster", "backup", "--plaintext", backup);
   assert.match(await one.refusal("cluster", "restore", backup), /have a quorum/);
-  await allocateOnWorkers(10); // the backup lacks these addresses
+  await allocateOnWorkers(10); // these are not in the backup
   for (const lost of nodes(2, 3)) killManager(lab, lost);
   assert.match((await one.weft("doctor")).stdout, /the quorum is lost/);
   writeFileSync(`${backup}.bad`, "no backup");
@@ -248,21 +248,21 @@ unnoticed("one of two managers leaves the cluster", async () => {
   assert.equal(etcdOf(lab, node(2)), undefined);
   assert.equal(await roles(node(1)), "node1");
   await allocateOnWorkers(10);
-  await lab.ok("kill", "node1"); // its etcd outlives it
+  await lab.ok("kill", "node1"); // etcd keeps running
   await lab.ok("start", "node1");
   await byLeadership(nodes(1));
 });
 
-unnoticed("the last manager is lost, and the cluster is restored on a worker", async () => {
+unnoticed("restores the cluster on a worker after losing the last manager", async () => {
   await node(1).ok("cluster", "backup", "--plaintext", backup);
   killManager(lab, node(1));
   assert.match(await node(3).refusal("cluster", "restore", backup), /this host was demoted/);
   await node(4).ok("cluster", "restore", backup);
   await lab.ok("start", "node1");
-  await until("node1 knows that it was replaced", async () =>
+  await until("node1 has become a worker", async () =>
     /is a worker/.test((await node(1).weft("node", "ls")).stderr),
   );
-  await until("all nodes follow node4", async () =>
+  await until("all nodes reconnect to node4", async () =>
     (await node(4).client.nodes()).every(({ Status }) => Status === "ready"),
   );
   await allocateOnWorkers(10);

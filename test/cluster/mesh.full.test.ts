@@ -11,7 +11,7 @@ const clusterTest = clusterTests();
 const create = ["service", "create", "--name", "frontend", "--publish", "8080:80/tcp"];
 
 clusterTest(
-  "3,000 requests through each node spread over all tasks, which see the client's address",
+  "every node balances 3,000 requests across all tasks and preserves the client IP",
   async ({ nodes, outside }) => {
     const [one] = nodes;
     await one.ok(...create, "--replicas", "3", "--constraint", "node.hostname!=node3", ...webServer);
@@ -37,7 +37,7 @@ clusterTest(
 );
 
 clusterTest(
-  "no request fails while a service scales, is updated, and leaves a node",
+  "drops no requests during scaling, a rolling update and a node drain",
   async ({ nodes, outside }) => {
     const [one, two] = nodes;
     await one.ok("network", "create", "-d", "overlay", "mynet");
@@ -78,7 +78,7 @@ clusterTest(
   },
 );
 
-clusterTest("no request fails while a service changes its networks", async ({ nodes, outside }) => {
+clusterTest("drops no requests while a service switches networks", async ({ nodes, outside }) => {
   const [one] = nodes;
   await one.ok("network", "create", "-d", "overlay", "shop");
   await one.ok("network", "create", "-d", "overlay", "--ipv6", "dual");
@@ -93,11 +93,11 @@ clusterTest("no request fails while a service changes its networks", async ({ no
   await one.ok("service", "update", "--network-rm", "dual", "frontend");
   assert.deepEqual((await load.stop()).failures, []);
   for (const node of nodes)
-    await until("nothing differs", async () => (await node.weft("drift")).stdout === "");
+    await until("there is no drift", async () => (await node.weft("drift")).stdout === "");
 });
 
 clusterTest(
-  "the host itself, tasks, and clients with IPv6 reach a port on a network without IPv6",
+  "a published port on an IPv4-only network is reachable from the host, tasks and IPv6 clients",
   async ({ nodes, outside }) => {
     const [one, two] = nodes;
     await one.ok("network", "create", "-d", "overlay", "mynet");
@@ -123,7 +123,7 @@ clusterTest(
 );
 
 clusterTest(
-  "a program keeps its port, and the mesh gets the port after the program's end",
+  "the routing mesh binds a port only after the host process using it exits",
   async ({ nodes, outside }) => {
     const [one, two] = nodes;
     const url = `http://${two.ipv4}:8080/`;
@@ -135,10 +135,10 @@ clusterTest(
       "-h",
       `/proc/${two.pid}/root/var/lib/rootfs/etc`,
     ]);
-    await until("the program listens", async () => (await fetched(outside, `${url}passwd`)) !== "");
+    await until("the host process is listening", async () => (await fetched(outside, `${url}passwd`)) !== "");
     await one.ok(...create, ...webServer);
     const warning = async () => (await one.weft("service", "ps", "frontend")).stderr;
-    await until("the port is reported", async () =>
+    await until("the port conflict is reported", async () =>
       /a port is not fully open on node node2: .*8080/.test(await warning()),
     );
     assert.match(await fetched(outside, `${url}passwd`), /^root/);
@@ -146,11 +146,11 @@ clusterTest(
     holder.kill();
     await once(holder, "exit");
     await untilReached(outside, [url], await settled(one, "frontend"));
-    await until("the report is gone", async () => (await warning()) === "");
+    await until("the warning is cleared", async () => (await warning()) === "");
 
     await one.ok("service", "rm", "frontend");
     for (const node of nodes)
-      await until(`${node.name} has nothing of the service`, async () => {
+      await until(`${node.name} has cleaned up the service`, async () => {
         const traces = [
           await node.exec("nft", "list", "tables"),
           await node.exec("ip", "link"),
@@ -161,22 +161,25 @@ clusterTest(
   },
 );
 
-clusterTest("a port of mode host is open only where a task runs", async ({ nodes: [one, two], outside }) => {
-  const options = [
-    "--publish",
-    "published=8080,target=80,mode=host",
-    "--constraint",
-    "node.hostname==node2",
-    "--network",
-    "bridge",
-  ];
-  await one.ok("service", "create", "--name", "web", ...options, ...webServer);
-  assert.match(await fetched(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
-  assert.equal(await fetched(outside, `http://${one.ipv4}:8080/`), "");
-});
+clusterTest(
+  "a host-mode port is open only on nodes running a task",
+  async ({ nodes: [one, two], outside }) => {
+    const options = [
+      "--publish",
+      "published=8080,target=80,mode=host",
+      "--constraint",
+      "node.hostname==node2",
+      "--network",
+      "bridge",
+    ];
+    await one.ok("service", "create", "--name", "web", ...options, ...webServer);
+    assert.match(await fetched(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
+    assert.equal(await fetched(outside, `http://${one.ipv4}:8080/`), "");
+  },
+);
 
 clusterTest(
-  "services share a port at different addresses, and answer nowhere else",
+  "services can publish the same port on different host IPs, and listen only on those",
   async ({ nodes, outside }) => {
     const [one, two, three] = nodes;
     await one.ok("network", "create", "-d", "overlay", "mynet");
@@ -217,20 +220,20 @@ clusterTest(
       "198.51.100.0/24:8080:80",
       "wire",
     );
-    await until("the doctor warns", async () =>
+    await until("weft doctor warns", async () =>
       /no node has an address that matches 198.51.100.0\/24.*give a node such/s.test(
         (await one.weft("doctor")).stdout,
       ),
     );
     await until(
-      "the former address is closed",
+      "the port is closed on the previous address",
       async () => (await fetched(outside, `http://${two.ipv4}:8080/`)) === "",
     );
     await three.exec("ip", "address", "add", "198.51.100.3/32", "dev", "lo");
     await reach(three, "198.51.100.3", "wire");
     await three.exec("ip", "address", "delete", "198.51.100.3/32", "dev", "lo");
     await until(
-      "the port has gone with its address",
+      "the listener on the removed address is closed",
       async () => !(await three.exec("ss", "-ltn")).includes("198.51.100.3"),
     );
     for (const node of nodes) assert.equal(await node.ok("drift"), "");
@@ -238,7 +241,7 @@ clusterTest(
 );
 
 clusterTest(
-  "a port of mode host in a subnet is open only at the node's address there",
+  "a host-mode port bound to a subnet listens only on the node's address in that subnet",
   async ({ nodes: [one, two], outside }) => {
     const port = "published=8080,target=80,mode=host,host-ip=198.18.0.0/24";
     await one.ok(

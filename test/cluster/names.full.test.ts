@@ -11,22 +11,22 @@ async function find(from: TestContainer, name: string): Promise<readonly string[
   return (await (await from.agent).name(name)).data;
 }
 
-/** Waits until a container finds exactly these addresses by a name. */
+/** Waits until `name` resolves to exactly these addresses in the container. */
 function finds(from: TestContainer, name: string, addresses: readonly string[]): Promise<void> {
-  return until(`${from.name} finds ${addresses.join() || "nothing"} by the name ${name}`, async () => {
+  return until(`${from.name} resolves ${name} to ${addresses.join() || "nothing"}`, async () => {
     const found = await find(from, name);
     return found.join() === addresses.join();
   });
 }
 
-clusterTest("the first packet to a name that is answered arrives", async ({ nodes: [one, two, three] }) => {
+clusterTest("a container is reachable as soon as its name resolves", async ({ nodes: [one, two, three] }) => {
   await one.ok("network", "create", "-d", "overlay", "app");
   const asker = await one.run("asker", "--network", "app");
   const agent = await asker.agent;
   for (const [i, node] of [two, three, two, three].entries()) {
     const name = `box${i}`;
     const running = node.run(name, "--network", "app");
-    await until(`${name} has a name`, async () => (await find(asker, name)).length > 0);
+    await until(`${name} resolves`, async () => (await find(asker, name)).length > 0);
     await agent.reach((await find(asker, name))[0] ?? "", "icmp"); // sends one packet
     await (await running).remove();
     await finds(asker, name, []);
@@ -34,7 +34,7 @@ clusterTest("the first packet to a name that is answered arrives", async ({ node
 });
 
 clusterTest(
-  "an address that moves to another host is reached there",
+  "traffic follows an IP address that moves to another host",
   async ({ nodes: [one, two, three] }) => {
     await one.ok("network", "create", "-d", "overlay", "--subnet", "10.99.0.0/24", "app");
     const asker = await one.run("asker", "--network", "app");
@@ -50,7 +50,7 @@ clusterTest(
   },
 );
 
-clusterTest("a node's names are hidden while it is cut off, and back with it", async ({ lab, nodes }) => {
+clusterTest("withdraws a node's DNS records until its partition heals", async ({ lab, nodes }) => {
   const [one, two, three] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   const containers = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, "--network", "app")));
@@ -65,7 +65,7 @@ clusterTest("a node's names are hidden while it is cut off, and back with it", a
   for (const from of [first, second]) await finds(from, third.name, []);
   for (const to of [first, second]) await finds(third, to.name, []);
   await finds(first, second.name, address(second));
-  // What changes meanwhile is known afterwards.
+  // Changes made during the partition must propagate once it heals.
   await ends.remove();
   const begins = await one.run("begins", "--network", "app");
   await lab.ok("heal");

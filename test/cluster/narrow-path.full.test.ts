@@ -9,7 +9,10 @@ needsKernel("vxlan", "nftables bridge");
 const clusterTest = clusterTests({ joined: false });
 const families = ["ipv4", "ipv6"] as const;
 
-/** Puts a router between the first two nodes. It drops the packets that {@link narrow} does not allow, without an ICMP error. */
+/**
+ * Puts a black-hole router between the first two nodes. It drops packets above the MTU set by {@link narrow}
+ * without sending an ICMP error.
+ */
 async function addRouter({ nodes: [one, two], outside }: ClusterScene): Promise<void> {
   const links = ["all", "switch"].map((link) => `net.ipv4.conf.${link}.send_redirects=0`);
   await outside.exec("sysctl", "-qw", "net.ipv4.ip_forward=1", ...links);
@@ -25,7 +28,7 @@ async function narrow({ nodes: [one, two], outside }: ClusterScene, mtu: string)
 }
 
 clusterTest(
-  "nodes join over a path that silently drops large packets, and their containers exchange all sizes",
+  "nodes join across an MTU black hole, and containers exchange packets of any size",
   async (scene) => {
     const [one, two] = scene.nodes;
     await addRouter(scene);
@@ -38,7 +41,7 @@ clusterTest(
     const server = await startServer(far.netns, "iperf3", ["--server", "--forceflush"], "Server listening");
     const measure = async (family: "ipv4" | "ipv6", ...options: readonly string[]) =>
       JSON.parse(await near.exec("iperf3", "--json", "--client", far.address(family), ...options)).end;
-    /** Whether UDP packets with `length` bytes arrive. The last of them may arrive too late for the report. */
+    /** Whether any UDP packets of `length` bytes arrive. The last ones may miss iperf's report. */
     const arrive = async (family: "ipv4" | "ipv6", length: number) =>
       (await measure(family, "--udp", "--length", String(length), "--blockcount", "20")).sum_received
         .packets > 0;
@@ -48,7 +51,7 @@ clusterTest(
     };
     const haveMtu = async (mtu: number) => {
       for (const container of [near, far])
-        await until("the interfaces follow", async () =>
+        await until("the interface MTU is updated", async () =>
           (await container.exec("ip", "link", "show", "eth0")).includes(` mtu ${mtu} `),
         );
     };

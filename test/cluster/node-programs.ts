@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { debianFolder } from "../peers/debian-suite.ts";
 import type { TestNode } from "./test-cluster.ts";
 
-/** Runs a shell's script with the files, the processes and the network of a node. Returns its output, and throws if it fails. */
+/** Runs a shell script in a node's namespaces and returns its output. Throws on failure. */
 export function shellOn(node: TestNode, script: string): Promise<string> {
   return node.exec("nsenter", ...insideOf(node), "sh", "-ec", script);
 }
@@ -11,12 +11,12 @@ function insideOf({ pid }: TestNode): readonly string[] {
   return ["--target", String(pid), "--mount", "--pid", "--root", "--wd"];
 }
 
-/** Starts a server on a node. It ends with the lab. Returns its process id there. */
+/** Starts a server on a node for the lifetime of the lab. Returns its PID inside the node. */
 export function startOn(node: TestNode, command: string): Promise<string> {
   return shellOn(node, `${command} </dev/null >>/run/servers.log 2>&1 & echo $!`);
 }
 
-/** Unpacks Debian's systemd-resolved, D-Bus and dnsmasq into a node's private copy of the machine's files. */
+/** Unpacks Debian's systemd-resolved, D-Bus and dnsmasq into a node's private root filesystem. */
 export function installNameServers(node: TestNode): void {
   const packages = ["systemd-resolved", "libsystemd-shared", "dbus-daemon", "libdbus-1-3", "dnsmasq-base"];
   const folder = debianFolder("bookworm", ...packages);
@@ -34,7 +34,10 @@ const busConfig = `<busconfig>
   </policy>
 </busconfig>`;
 
-/** Starts a bus and systemd-resolved on a node, and leads the node's programs to it. `settings` are lines of resolved.conf. */
+/**
+ * Starts D-Bus and systemd-resolved on a node and points resolv.conf at the stub resolver. `settings` are
+ * resolved.conf lines.
+ */
 export async function startResolved(node: TestNode, settings: readonly string[]): Promise<void> {
   await shellOn(
     node,

@@ -8,13 +8,13 @@ const addresses = [
   ...["--ipv6", "--subnet", "fd18::/64", "--ip-range", "fd18::1:0/112"],
 ];
 
-/** Creates the network `lan` on the nodes' own segment. Returns the warnings. */
+/** Creates the network `lan` on the nodes' physical segment and returns any warnings. */
 export async function createLan(
   { nodes }: ClusterScene,
   driver: string,
   equipped: readonly TestNode[] = nodes,
 ): Promise<string> {
-  for (const node of nodes) await node.weft("network", "rm", "wire"); // an earlier test may have left it
+  for (const node of nodes) await node.weft("network", "rm", "wire"); // may be left from an earlier test
   for (const node of equipped)
     await node.ok("network", "create", "--config-only", "-o", "parent=eth0", "wire");
   const { status, stderr } = await nodes[0].weft(
@@ -37,7 +37,7 @@ export async function endpointsOn(node: TestNode) {
   return (await node.client.network("lan", { verbose: true })).Endpoints ?? [];
 }
 
-/** Checks that a machine on the LAN reaches three replicas by both families, and that a container finds them by name. */
+/** Checks that three replicas are reachable from the LAN over IPv4 and IPv6, and by name from a container. */
 export async function checkReplicas(scene: ClusterScene, driver: string): Promise<void> {
   const { nodes, outside } = scene;
   const [manager, , third] = nodes;
@@ -45,7 +45,7 @@ export async function checkReplicas(scene: ClusterScene, driver: string): Promis
   await manager.ok("service", "create", "--name", "web", "--replicas", "3", "--network", "lan", ...webServer);
   const tasks = await settled(manager, "web");
   assert.equal(new Set(tasks.map(({ Node }) => Node)).size, 3);
-  await until("the manager hears of all tasks", async () => (await endpointsOn(manager)).length === 3);
+  await until("the manager sees all task endpoints", async () => (await endpointsOn(manager)).length === 3);
   const endpoints = await endpointsOn(manager);
   for (const { Name, IPv4Address, IPv6Address } of endpoints)
     for (const host of [IPv4Address, `[${IPv6Address}]`])

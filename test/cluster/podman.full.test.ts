@@ -10,10 +10,10 @@ needsKernel("vxlan", "nftables bridge");
 const clusterTest = clusterTests();
 const serve = "--stop-signal KILL box httpd -f -h /etc";
 
-// Each release has a node of its own, because Podman 5 cannot go back to Podman 4's files.
+// Each release uses its own node, because Podman 4 and 5 cannot share state files.
 for (const [at, release] of [podman4Release, podman5Release].entries())
   clusterTest(
-    `weft engine add sets Podman ${release.major} up, and weft engine rm undoes it`,
+    `weft engine add configures Podman ${release.major}, and weft engine rm undoes it`,
     async ({ lab, nodes }) => {
       const [manager, , three] = nodes;
       const node = nodes[at] ?? assert.fail();
@@ -28,9 +28,9 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
       assert.match(await node.ok("engine", "ls"), new RegExp(`^podman +${release.major}\\S* +yes `, "m"));
       await lab.ok("kill", node.name);
       await lab.ok("start", node.name);
-      await until("Podman knows the network", async () => (await sh("podman network ls")).includes(" app "));
+      await until("Podman lists the network", async () => (await sh("podman network ls")).includes(" app "));
 
-      await three.end(); // the name server of the test before
+      await three.end(); // stop the previous test's DNS server
       await startNameServer(three);
       await startPodmanApi(lab, node);
       await sh(`podman run -d --name web --label tier=front --network app -p 8080:80 ${serve}`);
@@ -41,13 +41,13 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
       assert.match(await three.exec("busybox", "wget", "-qO-", `http://${node.ipv4}:8080/passwd`), /^root:/);
       assert.match(await sh("podman exec web ifconfig eth0"), /Bcast:10\.\S+\.255/);
       await until(
-        "weft has the label",
+        "weft sees the container's label",
         async () => (await node.client.container("web")).Labels.tier === "front",
       );
       assert.equal(await node.ok("ps", "--format", "{{.Names}} {{.Engine}}"), "web podman");
 
       await sh(`podman run -d --name client --network app --dns ${three.ipv4} ${serve}`);
-      await until("the container asks its own server", async () =>
+      await until("the container resolves through its --dns server", async () =>
         /192\.0\.2\.80/.test(await sh("podman exec client nslookup -type=a www.example.com || true")),
       );
       if (release.major >= 5) {

@@ -42,7 +42,7 @@ for (const [index, { program, version, add }] of [
       assert.equal(
         (await weft("down --purge", "y")).stderr,
         declined,
-        "without a daemon, the list comes with a second prompt",
+        "with the daemon stopped, the warnings come with a second prompt",
       );
       assert.notEqual(await engine("ps -q --filter label=weft.task"), "");
 

@@ -11,7 +11,7 @@ needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests({ joined: false });
 
-/** Returns everything that a cluster could leave on its hosts. The daemons are restarted for it. */
+/** Snapshots all host state that a cluster could leave behind. Restarts the daemons to do so. */
 function traces({ lab, nodes }: ClusterScene): Promise<readonly unknown[]> {
   return Promise.all(
     nodes.map(async (node) => {
@@ -34,11 +34,11 @@ function traces({ lab, nodes }: ClusterScene): Promise<readonly unknown[]> {
   );
 }
 
-clusterTest("a cluster leaves nothing on its hosts", async (scene) => {
+clusterTest("tearing down a cluster leaves no state on its hosts", async (scene) => {
   const { nodes } = scene;
   const [one, ...workers] = nodes;
   for (const node of nodes)
-    await until(`the kernel of ${node.name} has checked its link's own address`, async () =>
+    await until(`duplicate address detection has finished on ${node.name}`, async () =>
       (await node.exec("ip", "-6", "address", "show", "dev", "eth0", "scope", "link", "-tentative")).includes(
         "inet6",
       ),
@@ -55,7 +55,7 @@ clusterTest("a cluster leaves nothing on its hosts", async (scene) => {
   assert.deepEqual(await traces(scene), before);
 });
 
-clusterTest("what a cluster cannot do is refused in words, and changes nothing", async ({ nodes }) => {
+clusterTest("invalid cluster commands fail with a clear error and change nothing", async ({ nodes }) => {
   const [one, two, three] = nodes;
   const create = ["network", "create", "-d", "overlay"];
   const isAlone = /this host is in no cluster: run weft cluster init or weft cluster join first/;
@@ -91,7 +91,7 @@ clusterTest("what a cluster cannot do is refused in words, and changes nothing",
   ] as const;
   for (const [options, words] of refused) assert.match(await one.refusal(...create, ...options), words);
 
-  // Each host has an address of its own, so three of the six are left for containers.
+  // Each host takes one address, leaving three of the six for containers.
   const last = await Promise.all([one, two, three].map((node) => node.run("last", "--network", "app")));
   const another = [..."run -d --name another --network app --rootfs /var/lib/rootfs true".split(" ")];
   assert.match(await two.refusal(...another), /no available IPv4 addresses/);

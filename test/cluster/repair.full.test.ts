@@ -8,7 +8,7 @@ needsKernel("vxlan", "nftables bridge");
 const clusterTest = clusterTests();
 const port = 7000;
 
-/** Returns commands that each delete a part of the way to `address`. */
+/** Returns commands that each delete one piece of the data path to `address`. */
 async function damages(
   node: TestNode,
   address: string,
@@ -28,7 +28,7 @@ async function damages(
   ];
 }
 
-clusterTest("what is deleted by hand comes back, and open connections go on", async ({ nodes }) => {
+clusterTest("restores manually deleted kernel state without breaking open connections", async ({ nodes }) => {
   const [one, two] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   const near = await one.run("near", "--network", "app");
@@ -36,14 +36,14 @@ clusterTest("what is deleted by hand comes back, and open connections go on", as
   const address = far.address("ipv4");
   const [server = "", ...serverArgs] = echoServer(port);
   far.start(server, serverArgs);
-  await until("the server listens", async () => (await far.exec("ss", "-Hltn")).includes(`:${port} `));
+  await until("the server is listening", async () => (await far.exec("ss", "-Hltn")).includes(`:${port} `));
   const conversation = new Conversation(near, address, port);
   await conversation.goOn();
   for (const [program, ...args] of await damages(one, address)) {
     await one.exec(program, ...args);
     await conversation.goOn();
     const command = [program, ...args].join(" ");
-    await until(`${command} is undone`, async () => (await one.client.drift()).length === 0);
+    await until(`the drift from ${command} is repaired`, async () => (await one.client.drift()).length === 0);
   }
   await conversation.goOn();
   conversation.end();

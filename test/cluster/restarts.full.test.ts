@@ -1,4 +1,4 @@
-// What silence costs on real hosts: a daemon that restarts or stands still, and a node that is cut off.
+// How real hosts handle daemon restarts, hung daemons and network partitions.
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
@@ -10,7 +10,7 @@ needsKernel("vxlan", "nftables bridge");
 const clusterTest = clusterTests();
 const idsOf = (tasks: readonly { readonly Id: string }[]) => tasks.map(({ Id }) => Id).sort();
 
-/** Creates `web` with a task on each node, and returns the tasks when all nodes reach them. */
+/** Creates `web` with one task per node and waits until they are reachable through every node. */
 async function threeTasks({ nodes, outside }: ClusterScene) {
   const [one] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
@@ -37,14 +37,14 @@ function untilStatus(manager: TestNode, { name }: TestNode, status: string): Pro
   return until(`${name} is ${status}`, async () => (await manager.client.node(name)).Status === status);
 }
 
-clusterTest("a worker's daemon that is away costs no task, no name and no request", async (scene) => {
+clusterTest("stopping a worker's daemon loses no tasks, DNS names or requests", async (scene) => {
   const { lab, nodes, outside } = scene;
   const [one, two, three] = nodes;
   const { tasks, urls } = await threeTasks(scene);
   await one.ok("network", "create", "-d", "overlay", "side");
   const box = await two.run("box", "--network", "side");
   await box.agent;
-  await (await three.run("early", "--network", "side")).remove(); // node3 has spare addresses afterwards
+  await (await three.run("early", "--network", "side")).remove(); // prefetch addresses on node3
   const client = await three.run("client", "--network", "app");
   const [vip] = (await (await client.agent).name("web")).data;
   await lab.ok("exec", two.name, "weft", "down");
@@ -71,28 +71,25 @@ clusterTest("a worker's daemon that is away costs no task, no name and no reques
   assert.deepEqual((await load.stop()).failures, []);
 });
 
-clusterTest(
-  "a daemon that stands still keeps its tasks, and so do the workers of a manager that is cut off",
-  async (scene) => {
-    const { lab, nodes } = scene;
-    const [one, two, three] = nodes;
-    const { tasks } = await threeTasks(scene);
-    const signal = (name: string) => lab.ok("exec", two.name, "sh", "-c", `kill -${name} ${pid}`);
-    const { Pid: pid } = await two.client.info();
-    await signal("STOP");
-    await untilStatus(one, two, "disconnected").finally(() => signal("CONT"));
-    await untilStatus(one, two, "ready");
+clusterTest("keeps tasks in place when a daemon hangs or the manager is partitioned", async (scene) => {
+  const { lab, nodes } = scene;
+  const [one, two, three] = nodes;
+  const { tasks } = await threeTasks(scene);
+  const signal = (name: string) => lab.ok("exec", two.name, "sh", "-c", `kill -${name} ${pid}`);
+  const { Pid: pid } = await two.client.info();
+  await signal("STOP");
+  await untilStatus(one, two, "disconnected").finally(() => signal("CONT"));
+  await untilStatus(one, two, "ready");
 
-    for (const { name } of [two, three]) await lab.ok("cut", one.name, name);
-    for (const node of [two, three]) await untilStatus(one, node, "disconnected");
-    assert.match(await one.ok("node", "ls"), /may be cut off itself/);
-    await lab.ok("heal");
-    for (const node of [two, three]) await untilStatus(one, node, "ready");
-    assert.deepEqual(idsOf(await one.client.tasks("web")), idsOf(tasks));
-  },
-);
+  for (const { name } of [two, three]) await lab.ok("cut", one.name, name);
+  for (const node of [two, three]) await untilStatus(one, node, "disconnected");
+  assert.match(await one.ok("node", "ls"), /may be cut off itself/);
+  await lab.ok("heal");
+  for (const node of [two, three]) await untilStatus(one, node, "ready");
+  assert.deepEqual(idsOf(await one.client.tasks("web")), idsOf(tasks));
+});
 
-clusterTest("the tasks of a host that shuts down move without any timeout", async (scene) => {
+clusterTest("reschedules tasks on host shutdown without waiting for the heartbeat timeout", async (scene) => {
   const { lab, nodes } = scene;
   const [one, two] = nodes;
   await threeTasks(scene);
@@ -106,7 +103,7 @@ clusterTest("the tasks of a host that shuts down move without any timeout", asyn
 });
 
 clusterTest(
-  "a node that cannot call the manager gets no new tasks, and the manager says why",
+  "a node that cannot reach the manager gets no new tasks, and its status explains why",
   async (scene) => {
     const [one, two] = scene.nodes;
     const { tasks } = await threeTasks(scene);
@@ -132,7 +129,7 @@ clusterTest(
 );
 
 clusterTest(
-  "a lost node's network goes only by force, and the node gets its successor",
+  "removing a network used by a down node requires --force, and the node picks up its replacement",
   async ({ lab, nodes: [one, two, three] }) => {
     await one.ok("network", "create", "-d", "overlay", "app");
     await two.run("old", "--network", "app");

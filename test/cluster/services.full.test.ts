@@ -18,7 +18,7 @@ const clusterTest = clusterTests();
 const create = ["service", "create", "--name", "web", "--restart-delay", "0.1s"];
 const idsOf = (tasks: readonly Task[]) => tasks.map(({ Id }) => Id);
 
-/** Waits until a name has so many IPv4 addresses, and returns them. */
+/** Waits until `name` resolves to `count` IPv4 addresses and returns them. */
 async function addresses(client: TestPlace, name: string, count: number): Promise<readonly string[]> {
   let found: readonly string[] = [];
   await until(`${name} has ${count} addresses`, async () => {
@@ -28,36 +28,39 @@ async function addresses(client: TestPlace, name: string, count: number): Promis
   return found.toSorted();
 }
 
-clusterTest("a service has one address, and its tasks have theirs", async ({ nodes: [one, two] }) => {
-  await one.ok("network", "create", "-d", "overlay", "--ipv6", "app");
-  const client = await two.run("client", "--network", "app");
-  await one.ok(...create, "--replicas", "3", "--network", "name=app,alias=www", ...webServer);
-  const tasks = await runningTasks(one, "web");
-  assert.equal(new Set(tasks.map(({ Node }) => Node)).size, 3);
-  const [vip, vip6] = (await one.client.service("web")).VirtualIPs.app ?? [];
-  for (const name of ["web", "www"]) assert.deepEqual(await addresses(client, name, 1), [vip]);
-  await untilReached(client, [`http://${vip}/`, `http://[${vip6}]/`], tasks);
-  assert.match(
-    await one.refusal("run", "--network", "app", "--ip", vip ?? "", "--rootfs", "/", "true"),
-    /already in use/,
-  );
-  assert.match(await one.refusal("network", "rm", "app"), /in use by service web/);
+clusterTest(
+  "a service name resolves to its VIP, or to the task IPs in dnsrr mode",
+  async ({ nodes: [one, two] }) => {
+    await one.ok("network", "create", "-d", "overlay", "--ipv6", "app");
+    const client = await two.run("client", "--network", "app");
+    await one.ok(...create, "--replicas", "3", "--network", "name=app,alias=www", ...webServer);
+    const tasks = await runningTasks(one, "web");
+    assert.equal(new Set(tasks.map(({ Node }) => Node)).size, 3);
+    const [vip, vip6] = (await one.client.service("web")).VirtualIPs.app ?? [];
+    for (const name of ["web", "www"]) assert.deepEqual(await addresses(client, name, 1), [vip]);
+    await untilReached(client, [`http://${vip}/`, `http://[${vip6}]/`], tasks);
+    assert.match(
+      await one.refusal("run", "--network", "app", "--ip", vip ?? "", "--rootfs", "/", "true"),
+      /already in use/,
+    );
+    assert.match(await one.refusal("network", "rm", "app"), /in use by service web/);
 
-  await one.ok("node", "update", "--label-add", "weft.weight=4", "node3");
-  const heavy = tasks.find(({ Node }) => Node === "node3")?.Name ?? "";
-  await until("the task on node3 gets most requests", async () => {
-    const { answers } = await startLoad(client, [`http://${vip}/`], { count: 60 }).result();
-    return (answers[heavy] ?? 0) > 35;
-  });
-  await one.ok("node", "update", "--label-rm", "weft.weight", "node3");
+    await one.ok("node", "update", "--label-add", "weft.weight=4", "node3");
+    const heavy = tasks.find(({ Node }) => Node === "node3")?.Name ?? "";
+    await until("the task on node3 gets most requests", async () => {
+      const { answers } = await startLoad(client, [`http://${vip}/`], { count: 60 }).result();
+      return (answers[heavy] ?? 0) > 35;
+    });
+    await one.ok("node", "update", "--label-rm", "weft.weight", "node3");
 
-  await one.ok("service", "update", "--endpoint-mode", "dnsrr", "web");
-  assert.deepEqual(await addresses(client, "www", 3), await addresses(client, "tasks.web", 3));
-  assert.deepEqual(idsOf(await runningTasks(one, "web")), idsOf(tasks));
-});
+    await one.ok("service", "update", "--endpoint-mode", "dnsrr", "web");
+    assert.deepEqual(await addresses(client, "www", 3), await addresses(client, "tasks.web", 3));
+    assert.deepEqual(idsOf(await runningTasks(one, "web")), idsOf(tasks));
+  },
+);
 
 clusterTest(
-  "only healthy tasks are found, and an unhealthy task is replaced",
+  "DNS returns only healthy tasks, and an unhealthy task is marked failed",
   async ({ lab, nodes: [one] }) => {
     const check = [
       "--health-cmd",
@@ -93,7 +96,7 @@ clusterTest(
       (await one.client.container(Name)).Networks.app?.IPAddress,
     ]);
     await until(
-      "no check that took too long is left",
+      "timed-out health check processes are gone",
       async () => !/sleep 1000$/m.test((await one.ok("top", Name)).replaceAll("|| sleep", "")),
     );
     await lab.ok("exec", one.name, "weft", "exec", Name, "rm", "/tmp/well");
@@ -108,7 +111,7 @@ clusterTest("a failed task reports the cause", ({ nodes }) =>
 );
 
 clusterTest(
-  "a killed task is replaced, and the output of both is followed",
+  "replaces a killed task and follows the logs of its replacement",
   async ({ nodes: [one, two] }) => {
     await one.ok(
       ...create,
@@ -134,7 +137,7 @@ clusterTest(
 );
 
 clusterTest(
-  "a service goes on while its manager is away, and no task restarts",
+  "a service keeps serving through a manager outage without task restarts",
   async ({ lab, nodes, outside }) => {
     const [one] = nodes;
     await one.ok(...create, "--replicas", "3", "-p", "8080:80", ...webServer);
@@ -152,7 +155,7 @@ clusterTest(
 );
 
 clusterTest(
-  "tasks and requests leave a node that does not answer",
+  "moves tasks and traffic off an unreachable node",
   async ({ lab, nodes: [one, two, three], outside }) => {
     await one.ok("network", "create", "-d", "overlay", "app");
     await one.ok(...create, "--network", "app", "--replicas", "3", "-p", "8080:80", ...webServer);
@@ -172,7 +175,7 @@ clusterTest(
   },
 );
 
-clusterTest("an update goes back if a new task fails", async ({ nodes: [one] }) => {
+clusterTest("rolls back an update when a new task fails", async ({ nodes: [one] }) => {
   const update = [
     "--update-monitor",
     "1m",
@@ -191,7 +194,7 @@ clusterTest("an update goes back if a new task fails", async ({ nodes: [one] }) 
   assert.match(await one.ok("service", "ls", "--no-trunc"), /2\/2 .*httpd.* \*:30000->80\/tcp +rolled-back/);
 });
 
-clusterTest("a service that cannot work says why", async ({ nodes: [one, two] }) => {
+clusterTest("invalid service commands fail with a clear error", async ({ nodes: [one, two] }) => {
   assert.match(await two.refusal(...create, "--rootfs", "/", "true"), /run this command on a manager/);
   assert.match(await one.refusal(...create, "--cap-add", "FLY", "--rootfs", "/", "true"), /FLY/);
   assert.match(await one.refusal("service", "ps", "web"), /service web not found/);

@@ -14,7 +14,7 @@ const buildImages = `for role in vote redis worker db result; do
   tar -c -C /var/lib/rootfs . -C '${folder}' app.sh | docker import --change "CMD sh /app.sh $role" - voting/$role || exit
 done`;
 
-/** Waits until a URL has this page. */
+/** Waits until a URL returns the expected body. */
 async function shows(place: TestPlace, url: string, wanted: string): Promise<void> {
   let page = "";
   const isSo = async () => {
@@ -24,7 +24,7 @@ async function shows(place: TestPlace, url: string, wanted: string): Promise<voi
   await until(`${url} shows ${wanted}`, isSo, () => page);
 }
 
-clusterTest("a voting app is deployed, used, updated and removed", async ({ lab, nodes, outside }) => {
+clusterTest("deploys, updates and removes the voting app stack", async ({ lab, nodes, outside }) => {
   const [one, two, three] = nodes;
   await Promise.all(nodes.map((node) => addDocker(lab, node).then(() => shell(lab, node, buildImages))));
   const deploy = (variables = "") =>
@@ -57,14 +57,14 @@ clusterTest("a voting app is deployed, used, updated and removed", async ({ lab,
   const remains = "docker ps -aq; docker network ls -q --filter driver=weft; docker volume ls -q";
   for (const node of nodes)
     await until(
-      `${node.name} keeps only named volumes`,
+      `only named volumes remain on ${node.name}`,
       async () => (await shell(lab, node, remains)).trim() === (node === one ? "poll_db-data" : ""),
     );
   assert.match(await one.refusal("stack", "rm", "poll"), /stack poll not found/);
 });
 
 clusterTest(
-  "a stack without images runs the nodes' programs on an external network",
+  "deploys a stack that uses the host rootfs and an external network",
   async ({ lab, nodes: [one] }) => {
     const service = "{ x-weft-rootfs: /, command: busybox sleep 1d, stop_grace_period: 0s }";
     const deploy = (services: string) => {
@@ -78,7 +78,7 @@ clusterTest(
     assert.match(await deploy(`a: ${service}`), /app_b removed.*app_a unchanged\nstatus 0/s);
     assert.equal(await one.ok("stack", "rm", "app"), "service app_a removed");
     await until(
-      "the network is still there, and unused",
+      "the external network is unused and can be removed",
       async () => (await one.weft("network", "rm", "shared")).status === 0,
     );
   },

@@ -14,9 +14,9 @@ import { TestLab } from "../lab/test-lab.ts";
 import { runProgram, spawnIn } from "../peers/programs.ts";
 import { makeBusyboxRoot } from "../runtime/busybox-root.ts";
 
-/** A network namespace in which programs run until the test ends. */
+/** A network namespace for running test processes, which are killed on teardown. */
 export class TestPlace {
-  /** The path of the namespace. */
+  /** The namespace path. */
   readonly netns: string;
   readonly #children = new Set<ChildProcess>();
   #agent: Promise<Agent> | undefined;
@@ -25,12 +25,12 @@ export class TestPlace {
     this.netns = netns;
   }
 
-  /** Runs a program to its end and returns its output. Throws if it fails. */
+  /** Runs a command to completion and returns its output. Throws on failure. */
   async exec(program: string, ...args: readonly string[]): Promise<string> {
     return (await runProgram(this.netns, program, args)).trim();
   }
 
-  /** Starts a program. */
+  /** Starts a background process. */
   start(program: string, args: readonly string[], options: SpawnOptions = {}): ChildProcess {
     const child = spawnIn(this.netns, program, args, options);
     this.#children.add(child);
@@ -38,7 +38,7 @@ export class TestPlace {
     return child;
   }
 
-  /** A program that reaches others from here, and is reached by them. */
+  /** A lazily started agent that sends and answers connectivity probes in this namespace. */
   get agent(): Promise<Agent> {
     const [program = "", ...args] = agentCommand;
     this.#agent ??= Agent.start(
@@ -47,7 +47,7 @@ export class TestPlace {
     return this.#agent;
   }
 
-  /** Ends all programs. */
+  /** Kills all processes started here. */
   async end(): Promise<void> {
     await (await this.#agent)?.end();
     this.#agent = undefined;
@@ -58,7 +58,7 @@ export class TestPlace {
   }
 }
 
-/** A container on a node. It only sleeps; programs run in its network namespace. */
+/** An idle container on a node. Test processes run in its network namespace. */
 export class TestContainer extends TestPlace {
   readonly name: string;
   readonly node: TestNode;
@@ -71,19 +71,19 @@ export class TestContainer extends TestPlace {
     this.#networks = Networks;
   }
 
-  /** Returns its address in a network, by default in its first one. */
+  /** Returns the container's address on a network (default: its first). */
   address(family: "ipv4" | "ipv6", network = Object.keys(this.#networks)[0] ?? ""): string {
     const { IPAddress, GlobalIPv6Address } = this.#networks[network] ?? {};
     return { ipv4: IPAddress, ipv6: GlobalIPv6Address }[family] ?? "";
   }
 
-  /** Ends the container's programs and removes it. */
+  /** Kills the container's test processes and removes it. */
   remove(): Promise<void> {
     return this.node.remove([this]);
   }
 }
 
-/** A node of a lab. Its commands go straight to its daemon, which is faster than `weft lab exec`. */
+/** A lab node. Commands go directly to its daemon, which is faster than `weft lab exec`. */
 export class TestNode extends TestPlace {
   readonly name: string;
   readonly ipv4: string;
@@ -99,7 +99,7 @@ export class TestNode extends TestPlace {
     this.#lab = lab;
   }
 
-  /** The process whose /proc/PID/root is the node's root. A reboot replaces the process. */
+  /** A PID whose /proc/PID/root is the node's root filesystem. Changes on reboot. */
   get pid(): number {
     const process = this.#lab.nodes.find(({ name }) => name === this.name)?.process;
     assert.ok(process !== undefined);
@@ -110,12 +110,12 @@ export class TestNode extends TestPlace {
     return `/proc/${this.pid}/root/run/weft/weft.sock`;
   }
 
-  /** A client of the node's daemon. */
+  /** An API client for the node's daemon. */
   get client(): WeftClient {
     return new WeftClient({ socketPath: this.socketPath });
   }
 
-  /** Returns a client whose requests end when `signal` fires. */
+  /** Returns a client whose requests are aborted by `signal`. */
   clientUntil(signal: AbortSignal): WeftClient {
     return new WeftClient({ socketPath: this.socketPath, signal });
   }
@@ -125,35 +125,35 @@ export class TestNode extends TestPlace {
     return runWeft(this.socketPath, args);
   }
 
-  /** Like {@link weft}, but fails if the command fails. Returns its output. */
+  /** Like {@link weft}, but asserts success and returns stdout. */
   async ok(...args: readonly string[]): Promise<string> {
     const { status, stdout, stderr } = await this.weft(...args);
     assert.equal(status, 0, `weft ${args.join(" ")} on ${this.name}: ${stderr}`);
     return stdout.trim();
   }
 
-  /** Runs a command that has to fail. Returns its message. */
+  /** Like {@link weft}, but asserts failure and returns stderr. */
   async refusal(...args: readonly string[]): Promise<string> {
     const { status, stdout, stderr } = await this.weft(...args);
     assert.notEqual(status, 0, `weft ${args.join(" ")} on ${this.name} succeeded: ${stdout}`);
     return stderr.trim();
   }
 
-  /** Starts a container with these options of `weft run`. */
+  /** Starts a container, passing `options` to `weft run`. */
   async run(name: string, ...options: readonly string[]): Promise<TestContainer> {
     const command = ["--rootfs", "/var/lib/rootfs", "sleep", "100000"];
     await this.ok("run", "-d", "--name", name, ...options, ...command);
     return this.container(name);
   }
 
-  /** Returns a running container. After a reboot, it has another network namespace. */
+  /** Looks up a running container. Call again after a reboot, because its namespace changes. */
   async container(name: string): Promise<TestContainer> {
     const container = new TestContainer(this, await this.client.container(name));
     this.#containers.add(container);
     return container;
   }
 
-  /** Ends the programs in containers, by default in all, and removes the containers. */
+  /** Removes containers (default: all) after killing their test processes. */
   async remove(containers: readonly TestContainer[] = [...this.#containers]): Promise<void> {
     for (const container of containers) {
       this.#containers.delete(container);
@@ -162,19 +162,19 @@ export class TestNode extends TestPlace {
     if (containers.length > 0) await this.ok("rm", "-f", ...new Set(containers.map(({ name }) => name)));
   }
 
-  /** Returns the end of the daemon's log for error messages. */
+  /** Returns the tail of the daemon log, for failure messages. */
   lastWords(): string {
     const log = readFileSync(`/proc/${this.pid}/root/run/weft/daemon.log`, "utf8");
     return `The log of ${this.name} ended:\n${log.split("\n").slice(-9).join("\n")}`;
   }
 }
 
-/** What a test works with. */
+/** The three-node lab passed to each cluster test. */
 export interface ClusterScene {
   readonly lab: TestLab;
-  /** The first node is the manager once they are joined. */
+  /** Once the nodes have joined, the first one is the manager. */
   readonly nodes: readonly [TestNode, TestNode, TestNode];
-  /** The default gateway of the nodes. It is in no cluster. */
+  /** The nodes' default gateway, which is outside the cluster. */
   readonly outside: TestPlace;
 }
 
@@ -182,8 +182,8 @@ export interface ClusterScene {
 export const outsideAddresses = { ipv4: "198.18.0.254", ipv6: "fd18::254" } as const;
 
 /**
- * Returns a function like `test` for tests that share one lab. Its nodes are in one cluster, unless `joined` is false.
- * After each test, its containers, services and the cluster's networks are removed.
+ * Returns a `test`-like function for tests that share one lab. The nodes form a cluster unless `joined` is
+ * false. Containers, services and cluster networks are removed after each test.
  */
 export function clusterTests({
   joined = true,
@@ -197,10 +197,11 @@ export function clusterTests({
     const nodes = [one, two, three] as const;
     scene = { lab, nodes, outside: new TestPlace(join(lab.folder, "run/netns/switch")) };
     for (const { name } of nodes) makeBusyboxRoot(join(lab.folder, "nodes", name));
-    // The kernel takes up to a second to say that a new bridge has no carrier. Tests compare the links before and after their work.
+    // The kernel takes up to a second to report NO-CARRIER on a new bridge, which would break tests that
+    // compare link state before and after.
     for (const node of nodes)
       await until(
-        `the links of ${node.name} have settled`,
+        `link state on ${node.name} has settled`,
         async () => !/UNKNOWN .*,UP>/.test(await node.exec("ip", "-brief", "link")),
       );
   });
@@ -215,7 +216,7 @@ export function clusterTests({
         await work(scene);
       } catch (error) {
         for (const node of scene.nodes) console.error(node.lastWords());
-        await clean(scene).catch(() => {}); // the reader needs the first error
+        await clean(scene).catch(() => {}); // keep the original error
         throw error;
       }
       await clean(scene);
@@ -225,18 +226,18 @@ export function clusterTests({
 async function clean({ nodes }: ClusterScene): Promise<void> {
   await Promise.all(nodes.map((node) => node.remove()));
   const [manager] = nodes;
-  const services = await manager.client.services().catch(() => []); // the node may be in no cluster
+  const services = await manager.client.services().catch(() => []); // fails outside a cluster
   for (const { Id } of services) await manager.client.removeService(Id);
   for (const node of services.length === 0 ? [] : nodes)
     await until(
-      `${node.name} has no task`,
+      `${node.name} has no tasks`,
       async () => (await node.ok("ps", "-aq", "-f", "label=weft.task")) === "",
     );
   const networks = await manager.client.networks({ filters: { scope: ["global"] } });
   if (networks.length > 0) await manager.ok("network", "rm", ...networks.map(({ Name }) => Name));
 }
 
-/** Lets a host join the manager's cluster as a worker. */
+/** Joins a host to the manager's cluster as a worker. */
 export async function joinWorker(
   manager: TestNode,
   worker: TestNode,

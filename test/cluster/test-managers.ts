@@ -5,12 +5,12 @@ import { until } from "../e2e/until.ts";
 import type { TestLab } from "../lab/test-lab.ts";
 import type { TestNode } from "./test-cluster.ts";
 
-/** Waits until exactly one of the managers leads and all of them take changes. Returns the leader first. */
+/** Waits for quorum and a single leader, then returns the managers with the leader first. */
 export async function byLeadership(
   managers: readonly TestNode[],
 ): Promise<readonly [TestNode, ...TestNode[]]> {
   let leaders: readonly TestNode[] = [];
-  await until("one manager leads", async () => {
+  await until("a leader is elected", async () => {
     const views = await Promise.all(managers.map(({ client }) => client.cluster().catch(() => undefined)));
     leaders = managers.filter((_, at) => views[at]?.Quorum.Leader);
     return leaders.length === 1 && views.every((view) => view?.Quorum.Reached);
@@ -20,7 +20,7 @@ export async function byLeadership(
   return [leader, ...managers.filter((node) => node !== leader)];
 }
 
-/** Returns the process of a node's etcd, if it runs. */
+/** Returns the PID of a node's etcd, if it is running. */
 export function etcdOf(lab: TestLab, { name }: TestNode): number | undefined {
   return lockHolder(join(lab.folder, "nodes", name, "weft/etcd/data/member/snap/db"));
 }
@@ -33,7 +33,7 @@ export function killManager(lab: TestLab, node: TestNode): void {
   }
 }
 
-/** Creates a sandbox without a command on the network `app`, and returns its address. */
+/** Allocates an address on the network `app` by creating a bare sandbox. */
 export async function allocate({ client }: TestNode): Promise<string> {
   const { Id } = await client.createContainer({ Networks: [{ Network: "app" }], Labels: { allocated: "" } });
   return (await client.container(Id)).Networks.app?.IPAddress ?? "";

@@ -5,18 +5,17 @@ import type { Task } from "../../src/api/index.ts";
 import { until } from "../e2e/until.ts";
 import type { TestNode, TestPlace } from "./test-cluster.ts";
 
-/** The end of `weft service create` for web servers that answer with their task's name, and log their clients. */
+/** Trailing `service create` arguments for a web server that serves its task name and logs clients. */
 export const webServer = [
   ...["--rootfs", "/var/lib/rootfs", "--env", "TASK={{.Task.Name}}"],
   ...["sh", "-c", "echo $TASK > /tmp/index.html; exec httpd -f -v -h /tmp"],
 ];
 
-/** Returns a service's running tasks. */
 export async function runningTasks({ client }: TestNode, service: string): Promise<readonly Task[]> {
   return (await client.tasks(service)).filter(({ State }) => State === "running");
 }
 
-/** Waits until a service has nothing left to do and `isSo` is true of its running tasks. Returns the tasks. */
+/** Waits until a service converges and its running tasks satisfy `isSo`. Returns those tasks. */
 export async function settled(
   manager: TestNode,
   service: string,
@@ -24,7 +23,7 @@ export async function settled(
 ): Promise<readonly Task[]> {
   let tasks: readonly Task[] = [];
   await until(
-    `${service} has settled`,
+    `${service} has converged`,
     async () => {
       const { Settled, Desired } = await manager.client.service(service);
       tasks = await runningTasks(manager, service);
@@ -35,14 +34,14 @@ export async function settled(
   return tasks;
 }
 
-/** What a load has met. */
+/** The result of a load generator run. */
 export interface LoadResult {
-  /** How often each body came. */
+  /** Response counts, keyed by body. */
   readonly answers: Readonly<Record<string, number>>;
   readonly failures: readonly string[];
 }
 
-/** Starts to send at most `count` requests. `stop` ends them sooner. */
+/** Starts a load generator that sends up to `count` requests. Call `stop` to finish early. */
 export function startLoad(
   place: TestPlace,
   urls: readonly string[],
@@ -64,12 +63,12 @@ export function startLoad(
   return { result, stop };
 }
 
-/** Returns the body at a URL, or an empty text if there is no answer. */
+/** Returns the response body, or an empty string if the request fails. */
 export function fetched(place: TestPlace, url: string): Promise<string> {
   return place.exec("busybox", "timeout", "5", "busybox", "wget", "-Y", "off", "-qO-", url).catch(() => "");
 }
 
-/** Waits until each URL has led to all of the tasks. */
+/** Waits until every task has served a request through each URL. */
 export async function untilReached(
   place: TestPlace,
   urls: readonly string[],
@@ -78,14 +77,17 @@ export async function untilReached(
   for (const url of urls) {
     const missing = new Set(tasks.map(({ Name }) => Name));
     await until(
-      `${url} leads to all tasks`,
+      `${url} routes to all tasks`,
       async () => missing.delete(await fetched(place, url)) && missing.size === 0,
       () => [...missing].join(),
     );
   }
 }
 
-/** Checks that failed tasks report an out-of-memory kill and health check output. `source` is an image or a `--rootfs` option. */
+/**
+ * Checks that failed tasks report an out-of-memory kill and health check output. `source` is an image or a
+ * `--rootfs` option.
+ */
 export async function checkFailureReasons(
   manager: TestNode,
   source: readonly string[],

@@ -10,12 +10,12 @@ const clusterTest = clusterTests();
 const families = ["ipv4", "ipv6"] as const;
 const publishedPort = 8080;
 
-/** Checks who reaches whom, and with which address, on an overlay network with a container on each node. */
+/** Checks reachability and source addresses on an overlay network with one container per node. */
 async function checkTraffic({ nodes, outside }: ClusterScene): Promise<void> {
   await nodes[0].ok("network", "create", "-d", "overlay", "--ipv6", "app");
   const options = ["--network", "app", "-p", `${publishedPort}:${agentPort}`];
   const containers = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, ...options)));
-  for (const { agent } of [outside, ...containers]) await agent; // their servers listen
+  for (const { agent } of [outside, ...containers]) await agent; // wait until listening
   for (const family of families)
     for (const from of containers) {
       const agent = await from.agent;
@@ -30,7 +30,7 @@ async function checkTraffic({ nodes, outside }: ClusterScene): Promise<void> {
     }
 }
 
-clusterTest("containers reach each other, the outside, and published ports of all nodes", checkTraffic);
+clusterTest("containers reach each other, external hosts and published ports on all nodes", checkTraffic);
 
 clusterTest("a container has its own address and alias on each of its networks", async ({ nodes }) => {
   const [one, two, three] = nodes;
@@ -42,13 +42,13 @@ clusterTest("a container has its own address and alias on each of its networks",
   const agent = await web.agent;
   assert.deepEqual((await agent.name("store")).data, ["10.99.0.77"]);
   assert.equal(await agent.reach("10.99.0.77"), web.address("ipv4", "inner"));
-  // Both have a way out by their hosts, except on the internal network.
+  // Containers have egress through their host, unless they are only on the internal network.
   assert.equal(await agent.reach(outsideAddresses.ipv4, "icmp"), "");
   assert.notEqual(await (await db.agent).unreached(outsideAddresses.ipv4, "icmp"), undefined);
 });
 
 clusterTest(
-  "containers reach no cluster port, nor their host from an internal overlay",
+  "containers cannot reach cluster ports, or their host from an internal overlay",
   async ({ nodes }) => {
     const [one, two] = nodes;
     await one.ok("network", "create", "-d", "overlay", "outer");
@@ -56,11 +56,11 @@ clusterTest(
     const agent = await (await two.run("probe", "--network", "outer", "--network", "closed")).agent;
     const gateway = /10\.98\.0\.\d+/.exec(await two.exec("ip", "-brief", "address"))?.[0] ?? "";
     assert.equal(await agent.reach(gateway, "icmp"), "");
-    // A port without a listener refuses the connection, unless a rule drops the packet.
+    // A closed port returns ECONNREFUSED, unless a firewall rule drops the packet.
     const isRefused = async (address: string, port: number) =>
       (await agent.unreached(address, "tcp", port)) === "ECONNREFUSED";
     for (const { ipv4 } of nodes) {
-      await until(`${ipv4} refuses an ordinary port`, () => isRefused(ipv4, 9));
+      await until(`${ipv4} returns ECONNREFUSED on an unfiltered port`, () => isRefused(ipv4, 9));
       for (const port of [2377, 2378]) assert.equal(await isRefused(ipv4, port), false);
     }
     assert.equal(await isRefused(gateway, 9), false);
@@ -71,7 +71,7 @@ clusterTest(
   },
 );
 
-clusterTest("the hosts of a cluster can send to each other over IPv6", async (scene) => {
+clusterTest("overlay networks work over an IPv6 underlay", async (scene) => {
   const [one, ...workers] = scene.nodes;
   for (const worker of workers) await worker.ok("cluster", "leave");
   await one.ok("cluster", "leave", "-f");

@@ -12,7 +12,7 @@ needsKernel("vxlan", "nftables bridge");
 const clusterTest = clusterTests({ joined: false });
 const ports = [4789, 4790];
 
-/** Binds a UDP port of a node, as any user can. */
+/** Binds a UDP port on a node, as any unprivileged user could. */
 const bind = ({ name, netns }: TestNode, port: number) =>
   bindIn(placeAt(name, netns), "0.0.0.0", port, sys.SOCK_DGRAM);
 
@@ -44,13 +44,13 @@ function untilGuarding(node: TestNode, nodes: readonly TestNode[]): Promise<void
   return until(`${node.name} guards ${wanted}`, async () => (await guardedNodes(node)).join() === wanted);
 }
 
-/** Returns what the doctor finds about the ports. */
+/** Returns the `weft doctor` finding for the tunnel ports. */
 async function finding(node: TestNode): Promise<string | undefined> {
   const findings = await node.client.doctor();
   return findings.find(({ Check }) => Check === "cluster: ports of the tunnels")?.Found;
 }
 
-clusterTest("a host whose tunnels' ports are taken becomes no node", async ({ nodes: [one, two] }) => {
+clusterTest("cluster init and join fail when the VXLAN ports are in use", async ({ nodes: [one, two] }) => {
   const assertRefused = async (node: TestNode, ...command: readonly string[]) => {
     for (const port of ports)
       for (const whileTaken of [whileBound, whileTunnelled])
@@ -76,7 +76,7 @@ clusterTest("a host whose tunnels' ports are taken becomes no node", async ({ no
   for (const node of [two, one]) await node.ok("cluster", "leave", "-f");
 });
 
-clusterTest("a node without networks guards all nodes and holds its ports until it leaves", async (scene) => {
+clusterTest("a node reserves and firewalls its VXLAN ports even without any networks", async (scene) => {
   const { lab, nodes } = scene;
   const [one, two, three] = nodes;
   await one.ok("cluster", "init");
@@ -85,7 +85,7 @@ clusterTest("a node without networks guards all nodes and holds its ports until 
   await joinWorker(one, three);
   for (const node of nodes) await untilGuarding(node, nodes);
 
-  // Handles and indexes change when an object is created again.
+  // nftables handles and link indexes change if an object is recreated.
   const state = async () => [
     await two.exec("nft", "--handle", "list", "table", "inet", "weft-overlay"),
     await two.exec("ip", "link", "show", "type", "vxlan"),
@@ -104,7 +104,7 @@ clusterTest("a node without networks guards all nodes and holds its ports until 
   }
 });
 
-clusterTest("the doctor names who takes a port later, and the guard goes on", async ({ lab, nodes }) => {
+clusterTest("doctor reports VXLAN port conflicts, and filtering continues", async ({ lab, nodes }) => {
   const [one, two, three] = nodes;
   await one.ok("cluster", "init");
   await joinWorker(one, two);
@@ -113,7 +113,7 @@ clusterTest("the doctor names who takes a port later, and the guard goes on", as
   });
   assert.equal(await finding(two), undefined);
 
-  // At a boot, a user can be faster than weft.
+  // At boot, another process may bind the port before weft does.
   await lab.ok("kill", two.name);
   await two.exec("ip", "link", "del", "weft-udp4790");
   await whileBound(two, 4790, async () => {
@@ -122,7 +122,7 @@ clusterTest("the doctor names who takes a port later, and the guard goes on", as
     await joinWorker(one, three);
     await untilGuarding(two, nodes);
   });
-  await until("weft holds the port again", async () => (await two.exec("ss", "-Hlnu")).includes(":4790 "));
+  await until("weft has rebound the port", async () => (await two.exec("ss", "-Hlnu")).includes(":4790 "));
   assert.deepEqual(await two.client.drift(), []);
 
   await lab.ok("exec", three.name, "weft", "down", "--purge", "--force");

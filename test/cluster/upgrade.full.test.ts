@@ -1,4 +1,4 @@
-// The version before creates a cluster, and this version replaces it on one node after the other.
+// Creates a cluster with the previous version, then upgrades it one node at a time.
 import { Conversation, echoServer } from "../e2e/daemon/conversation.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
@@ -12,7 +12,7 @@ const oldProgram = versionBefore();
 const clusterTest = clusterTests({ joined: false });
 const port = 7000;
 
-/** Lets daemons of the version before form a cluster. They begin without any file of this version. */
+/** Forms a cluster running the previous version, starting from clean state directories. */
 async function formOldCluster({ lab, nodes }: ClusterScene): Promise<void> {
   for (const { name } of nodes.toReversed()) {
     await lab.ok("exec", name, "weft", "down", "--purge", "--force");
@@ -24,7 +24,7 @@ async function formOldCluster({ lab, nodes }: ClusterScene): Promise<void> {
   for (const worker of workers) await joinWorker(manager, worker);
 }
 
-/** Creates a network with a container on each node, and waits until the containers reach each other. */
+/** Creates a network with one container per node and waits for full connectivity. */
 async function spanNetwork({ nodes }: ClusterScene, network: string): Promise<readonly TestContainer[]> {
   await nodes[0].ok("network", "create", "-d", "overlay", network);
   const containers = await Promise.all(
@@ -34,12 +34,12 @@ async function spanNetwork({ nodes }: ClusterScene, network: string): Promise<re
   return containers;
 }
 
-/** Opens a connection from each container to each other one. */
+/** Opens a connection from every container to every other. */
 async function connectAll(containers: readonly TestContainer[]): Promise<readonly Conversation[]> {
   const [server = "", ...args] = echoServer(port);
   for (const container of containers) {
     container.start(server, args);
-    await until("the server listens", async () =>
+    await until("the server is listening", async () =>
       (await container.exec("ss", "-Hltn")).includes(`:${port} `),
     );
   }
@@ -49,7 +49,7 @@ async function connectAll(containers: readonly TestContainer[]): Promise<readonl
 }
 
 for (const turn of ["first", "last"])
-  clusterTest(`a cluster goes on while it is upgraded node by node, the manager ${turn}`, async (scene) => {
+  clusterTest(`a rolling upgrade keeps connections open (manager ${turn})`, async (scene) => {
     const { lab, nodes } = scene;
     await formOldCluster(scene);
     const old = await spanNetwork(scene, "app");

@@ -6,14 +6,14 @@ import { repositoryFolder } from "../fixture-file.ts";
 import { npmEnvironment } from "../npm-environment.ts";
 import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
 
-/** The commit from which a cluster has to be able to upgrade. After a release, name the release's commit here. */
+/** The commit that upgrades are tested from. Update it after each release. */
 const commit = "16060ee96e8376191efe6ca46f4482d11ee281f1";
 
 const Package = z.object({ bin: z.object({ weft: z.string() }) });
 
 /**
- * Returns the path of the program `weft` of the version before this one. It is built once, into the cache, with its own
- * dependencies. Throws if git's history lacks that version, or if the build fails.
+ * Returns the path to the previous version's `weft` binary, which is built once with its own dependencies and
+ * cached. Throws if the commit is missing from git history or the build fails.
  */
 export function versionBefore(): string {
   const folder = keptFolder(join(cacheFolder(), `weft-${commit}`), (empty) => {
@@ -22,7 +22,7 @@ export function versionBefore(): string {
     const { status, stderr, error } = spawnSync("git", args, { encoding: "utf8" });
     if (status !== 0)
       throw new Error(
-        `git cannot read commit ${commit}, the version before: use a clone with the whole history (git fetch --unshallow): ${error?.message ?? stderr.trim()}`,
+        `git cannot read commit ${commit}, the previous version: use a full clone (git fetch --unshallow): ${error?.message ?? stderr.trim()}`,
       );
     const options = { cwd: empty, stdio: "pipe", env: npmEnvironment } as const;
     execFileSync("tar", ["-xf", archive], options);

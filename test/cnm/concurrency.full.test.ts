@@ -8,7 +8,7 @@ import { deleteAll } from "./life.ts";
 import { records, tablesOf } from "./records/tables-text.ts";
 import { onBoth, type World, withLinux, withTwin } from "./world.ts";
 
-/** Errors that are expected when another caller was faster. Any other error fails the test. */
+/** Errors expected from losing a race. Any other error fails the test. */
 const lostRaces = [
   "NETWORK_NOT_FOUND",
   "NETWORK_EXISTS",
@@ -21,13 +21,13 @@ const lostRaces = [
   "ENDPOINT_NOT_JOINED",
 ];
 
-/** Runs a random operation. There are only a few networks and sandboxes, so that the operations conflict. */
+/** Runs a random operation on a small set of networks and sandboxes, to provoke conflicts. */
 async function randomOperation({ controller }: World, below: (limit: number) => number): Promise<unknown> {
   const network = `n${below(3)}`;
   const container = `c${below(4)}`;
   const endpoint = `e${below(6)}`;
   const operation = below(10);
-  // Start some operations a little later than others.
+  // Stagger the operations.
   for (let turns = below(8); turns > 0; turns--) await new Promise<void>((resolve) => setImmediate(resolve));
   switch (operation) {
     case 0:
@@ -56,7 +56,7 @@ async function randomOperation({ controller }: World, below: (limit: number) => 
   }
 }
 
-/** Creates some networks and sandboxes, and then runs many random operations at once. */
+/** Creates a few networks and sandboxes, then runs `count` random operations concurrently. */
 async function runConcurrently(world: World, seed: number, count: number): Promise<void> {
   const below = seededBelow(seed);
   for (const name of ["n0", "n1"]) await world.controller.createNetwork("bridge", name);
@@ -113,7 +113,7 @@ test("fifty concurrent callers leave consistent records, in any order", () =>
 test("fifty concurrent callers leave consistent records on Linux", () =>
   withLinux((world) => runConcurrently(world, 4711, 50)));
 
-onBoth("when many callers ask for the same thing, exactly one succeeds", async (world) => {
+onBoth("exactly one of several conflicting concurrent requests succeeds", async (world) => {
   const { controller } = world;
   const winners = async (code: string, attempts: readonly (() => Promise<unknown>)[]) => {
     const outcomes = await Promise.allSettled(attempts.map((attempt) => attempt()));
@@ -196,7 +196,7 @@ onBoth("when many callers ask for the same thing, exactly one succeeds", async (
 });
 
 onBoth(
-  "a deleted name, address or bridge can be used again immediately, while its removal is still running",
+  "a deleted name, address or bridge can be reused while cleanup is still in progress",
   async (world) => {
     const create = () =>
       world.controller.createNetwork("bridge", "again", {
@@ -219,7 +219,7 @@ onBoth(
   },
 );
 
-test("an address is only released after its interface was deleted", () =>
+test("releases an address only after its interface is deleted", () =>
   withTwin(async (world) => {
     const network = await world.controller.createNetwork("bridge", "net", {
       ipam: { subnets: [{ subnet: "10.52.0.0/30" }] },

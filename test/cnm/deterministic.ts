@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import type { Clock, Random } from "../../src/core/index.ts";
 
-/** Returns reproducible random bytes: hashes of a seed and a counter. */
+/** Returns a deterministic random source that hashes the seed and a counter. */
 export function seededRandom(seed: string): Random {
   let count = 0;
   return {
@@ -15,7 +15,7 @@ export function seededRandom(seed: string): Random {
   };
 }
 
-/** A clock for tests. Each reading is 1 ms later than the last one. Sleeps end only by {@link wakeAll}. */
+/** A fake clock that advances 1 ms per read. Sleeps resolve only on {@link wakeAll}. */
 export class TestClock implements Clock {
   #now = 1_700_000_000_000;
   readonly #sleepers = new Set<() => void>();
@@ -45,12 +45,12 @@ export class TestClock implements Clock {
     });
   }
 
-  /** Advances the clock without ending any sleep, as if the process had been busy. */
+  /** Advances the clock without waking sleepers, as if the process had been busy. */
   pass(ms: number): void {
     this.#now += ms;
   }
 
-  /** Ends all sleeps. */
+  /** Resolves all pending sleeps. */
   wakeAll(): void {
     for (const wake of [...this.#sleepers]) wake();
   }

@@ -57,7 +57,7 @@ const junk: readonly (readonly [keyof typeof checks, unknown, RegExp])[] = [
 ];
 
 for (const [check, answer, words] of junk) {
-  test(`${check} refuses ${words.source}`, () => {
+  test(`${check} rejects ${words.source}`, () => {
     assert.throws(
       () => checks[check](driver, answer),
       (error) => {
@@ -69,7 +69,7 @@ for (const [check, answer, words] of junk) {
   });
 }
 
-test("answers are converted to canonical form", () => {
+test("normalizes driver responses", () => {
   assert.deepEqual(
     checkedEndpointAnswer(driver, { addresses: ["FD00::01/64"], macAddress: "02-00-00-00-00-0A" }),
     {
@@ -86,7 +86,7 @@ test("answers are converted to canonical form", () => {
   });
 });
 
-test("a WeftError of a driver is passed on, and other errors are wrapped with the name of the call", async () => {
+test("passes a driver's WeftError through and wraps other errors with the method name", async () => {
   const own = new WeftError("FEATURE_MISSING", "no");
   await assert.rejects(
     callDriver(driver, "join", () => Promise.reject(own)),

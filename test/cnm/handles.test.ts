@@ -91,7 +91,7 @@ onBoth("a sandbox can be created together with its endpoints", async ({ controll
   assert.deepEqual((await back.endpoint("c1").info()).gateways, []);
 });
 
-onBoth("close() waits for the operations that are running", async (world) => {
+onBoth("close() waits for in-flight operations", async (world) => {
   const creating = world.controller.createNetwork("bridge", "net");
   await world.controller.close();
   await creating;

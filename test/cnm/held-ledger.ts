@@ -13,23 +13,23 @@ const ranks: Readonly<Record<string, number>> = {
   [announcementType]: heldRanks.name,
 };
 
-/** Records which objects a controller holds. It wraps the real handlers, or replaces them. */
+/** Tracks the in-process resources a controller holds, by wrapping or stubbing the real handlers. */
 export class HeldLedger {
   readonly #held = new Map<string, HeldObject>();
   /** Called before each acquisition. If it throws, the acquisition fails. */
   onAcquire: (object: HeldObject) => void = () => {};
 
-  /** The objects that are held now. */
+  /** The currently held objects. */
   get all(): readonly HeldObject[] {
     return [...this.#held.values()];
   }
 
-  /** Drops all objects, as when the process that held them dies. */
+  /** Drops all objects, as if the process had died. */
   forget(): void {
     this.#held.clear();
   }
 
-  /** Returns handlers that record the held objects and then call the matching handler of `real`, if any. */
+  /** Returns handlers that track held objects and delegate to the matching `real` handler, if any. */
   handlers(real: readonly HeldHandler[]): readonly HeldHandler[] {
     return Object.entries(ranks).map(([type, rank]) => {
       const inner = real.find((handler) => handler.type === type);

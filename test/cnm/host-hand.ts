@@ -13,22 +13,22 @@ import type { HostPort, MemoryPortSockets } from "../../src/ports/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import type { TwinFacts, TwinKernel } from "./twin/twin-host.ts";
 
-/** Changes the host behind weft's back, as an administrator or another program would. */
+/** Makes out-of-band changes to the host, as an administrator or another process would. */
 export interface HostHand {
   addBridge(name: string): void;
   /** Adds a veth pair, `name` and `name-far`. */
   addVeth(name: string): void;
-  /** Adds a bridge with weft's mark that belongs to no record. */
+  /** Adds an orphaned bridge: marked as owned by weft, but without a record. */
   addMarkedBridge(name: string): void;
-  /** Adds a veth pair, `name` and `name-far`, with both ends up. It stands for the host's physical link. */
+  /** Simulates a physical uplink with a veth pair, `name` and `name-far`, with both ends up. */
   addUplink(name: string): void;
-  /** Adds a VLAN link that an administrator created. */
+  /** Adds a VLAN link that weft does not own. */
   addVlan(name: string, parent: string, id: number): void;
-  /** Sets the MTU of a link, in bytes. Linux reduces the MTU of the links on it if it is larger. */
+  /** Sets a link's MTU in bytes. Linux also lowers any larger MTU on its child links. */
   setMtu(name: string, mtu: number): void;
-  /** Adds a link to a bridge, or removes it from its bridge. */
+  /** Attaches a link to a bridge, or detaches it if `bridge` is undefined. */
   enslave(name: string, bridge: string | undefined): void;
-  /** Renames a link. Links on it keep working. */
+  /** Renames a link. Its child links keep working. */
   renameLink(name: string, to: string): void;
   deleteLink(name: string): void;
   hasLink(name: string): boolean;
@@ -38,12 +38,12 @@ export interface HostHand {
   flushNftables(): void;
   setSysctl(key: string, value: string): void;
   writeFile(path: string, content: string): void;
-  /** Listens on a TCP port of 0.0.0.0, as another program would. */
+  /** Listens on a TCP port on 0.0.0.0, as another process would. */
   takePort(port: number): void;
   giveUpPort(port: number): void;
 }
 
-/** Changes a host in memory. */
+/** {@link HostHand} for an in-memory host. */
 export class TwinHand implements HostHand {
   readonly #kernel: TwinKernel;
   readonly #facts: TwinFacts;
@@ -98,7 +98,7 @@ export class TwinHand implements HostHand {
   }
 
   addMarkedBridge(name: string): void {
-    // The kernel in memory marks objects that are created by an operation.
+    // The in-memory kernel marks objects created through apply() as owned by weft.
     void this.#kernel.apply([{ op: "create", object: { ...link(name), spec: { type: "bridge" } } }]);
   }
 
@@ -169,7 +169,7 @@ function everywhere(hostPort: number): HostPort {
   return { protocol: "tcp", hostAddress: parseAddress("0.0.0.0"), hostPort };
 }
 
-/** Changes a network namespace of this machine with ip and nft. */
+/** {@link HostHand} for a real network namespace, using `ip` and `nft`. */
 export class LinuxHand implements HostHand {
   readonly #netns: TestNetns;
   readonly #taken = new Map<number, { readonly udpFd: number; readonly tcpFd: number }>();

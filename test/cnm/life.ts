@@ -1,6 +1,6 @@
 import type { World } from "./world.ts";
 
-/** One operation of a caller. */
+/** One API call in the create and delete lifecycle. */
 export interface LifeStep {
   readonly name: string;
   readonly run: (world: World) => Promise<unknown>;

@@ -23,13 +23,13 @@ test("hostnames consist of labels that do not begin or end with a hyphen", () =>
     assert.throws(() => checkHostname("hostname", name), invalid, JSON.stringify(name));
 });
 
-test("interface names have at most 15 bytes and no characters that the kernel refuses", () => {
+test("rejects interface names longer than 15 bytes or with invalid characters", () => {
   for (const name of ["eth0", "a", "wan-1.2", "x".repeat(15)]) checkInterfaceName(name);
   for (const name of ["", ".", "..", "a/b", "a b", "a:b", "ü", "x".repeat(16)])
     assert.throws(() => checkInterfaceName(name), invalid, JSON.stringify(name));
 });
 
-test("words of resolv.conf contain no spaces and no line breaks", () => {
+test("rejects resolv.conf values that are empty, too long, non-ASCII or contain whitespace", () => {
   for (const word of [".", "example.org", "ndots:2"]) checkResolverWord("option", word);
   for (const word of ["", "a b", "a\tb", "a\nb", "ä", "x".repeat(256)])
     assert.throws(
@@ -38,7 +38,7 @@ test("words of resolv.conf contain no spaces and no line breaks", () => {
     );
 });
 
-test("the first free interface number is used, until the name is too long", () => {
+test("picks the lowest free interface number and fails if the name would be too long", () => {
   assert.equal(freeInterfaceName("eth", new Set()), "eth0");
   assert.equal(freeInterfaceName("eth", new Set(["eth0", "eth2"])), "eth1");
   const prefix = "x".repeat(14);

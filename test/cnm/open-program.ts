@@ -1,5 +1,5 @@
-// A program for tests that need a controller in another process. It opens a controller, prints the result as a line of
-// JSON, and keeps the controller open until it is killed. Arguments: root folder, network namespace, effective user id.
+// Test helper that opens a controller in a separate process, prints the result as a JSON line, and runs until
+// killed. Arguments: root directory, network namespace, effective UID.
 import { writeSync } from "node:fs";
 import { Controller } from "../../src/cnm/index.ts";
 import { isWeftError, messageOf } from "../../src/core/index.ts";

@@ -13,7 +13,7 @@ import { isMountPoint, unmountPrivateFolder } from "../../src/kernel/netns.ts";
 import { LmdbStore } from "../../src/store/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 
-/** Runs `body` with a temporary folder for the controllers' root folders. Unmounts everything in it afterwards. */
+/** Runs `body` with a temporary directory for controller roots, then unmounts and deletes it. */
 async function withFolder(body: (folder: string) => Promise<void>): Promise<void> {
   const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-open-"));
   try {
@@ -37,7 +37,7 @@ async function openElsewhere(root: string, netns: string, user = "0") {
     stdio: ["ignore", "pipe", "inherit"],
   });
   const [line] = await once(createInterface({ input: child.stdout }), "line");
-  const said = JSON.parse(String(line)) as Said; // as open-program.ts writes it
+  const said = JSON.parse(String(line)) as Said; // output of open-program.ts
   return { child, said };
 }
 
@@ -49,7 +49,7 @@ async function kill(child: ChildProcess): Promise<void> {
   }
 }
 
-test("a second controller in the same namespace or root folder is refused, with the first one's process id", () =>
+test("rejects a second controller in the same namespace or root directory and reports the first one's PID", () =>
   withFolder((folder) =>
     withNetns(2, async ([host, other]: readonly [TestNetns, TestNetns]) => {
       const root = join(folder, "a");
@@ -70,7 +70,7 @@ test("a second controller in the same namespace or root folder is refused, with 
       } finally {
         await kill(child);
       }
-      // After its death the next controller takes over its network.
+      // Once the first controller is dead, the next one adopts its network.
       const controller = await Controller.open({ root, hostNetns: host.path });
       assert.deepEqual(await controller.drift(), []);
       assert.equal(controller.network("of-the-other").driver, "bridge");
@@ -80,7 +80,7 @@ test("a second controller in the same namespace or root folder is refused, with 
     }),
   ));
 
-test("without root privileges no controller is opened and nothing is created", () =>
+test("open fails without root privileges and creates nothing", () =>
   withFolder((folder) =>
     withNetns(1, async ([host]) => {
       const root = join(folder, "a");
@@ -92,7 +92,7 @@ test("without root privileges no controller is opened and nothing is created", (
     }),
   ));
 
-test("a root folder of a newer version of weft is refused and not changed", () =>
+test("rejects a store written by a newer version and leaves it unchanged", () =>
   withFolder((folder) =>
     withNetns(1, async ([host]) => {
       const root = join(folder, "a");
@@ -117,7 +117,7 @@ test("a root folder of a newer version of weft is refused and not changed", () =
     }),
   ));
 
-test("a relative root folder and a missing network namespace are refused", () =>
+test("rejects a relative root directory or a missing network namespace", () =>
   withFolder(async (folder) => {
     await assert.rejects(Controller.open({ root: "relative" }), (error) =>
       isWeftError(error, "INVALID_OPTION"),
@@ -128,7 +128,7 @@ test("a relative root folder and a missing network namespace are refused", () =>
     );
   }));
 
-test("failures to restore are reported while the controller opens", () =>
+test("reports restore failures while opening the controller", () =>
   withFolder((folder) =>
     withNetns(1, async ([host]) => {
       const root = join(folder, "a");
@@ -139,7 +139,7 @@ test("failures to restore are reported while the controller opens", () =>
       });
       await first.close();
       host.exec("ip", "link", "delete", "mine");
-      host.exec("ip", "link", "add", "mine", "type", "bridge"); // another program's bridge with the name of weft's
+      host.exec("ip", "link", "add", "mine", "type", "bridge"); // a foreign bridge with the same name
       const events: ControllerEvent[] = [];
       const second = await Controller.open({ ...options, onEvent: (event) => events.push(event) });
       const [event] = events;
@@ -153,7 +153,7 @@ test("failures to restore are reported while the controller opens", () =>
     }),
   ));
 
-test("a controller without the driver of an existing network is refused, and the network stays", () =>
+test("open fails if an existing network's driver is missing, and leaves the network intact", () =>
   withFolder((folder) =>
     withNetns(1, async ([host]) => {
       const options = { root: join(folder, "a"), hostNetns: host.path };

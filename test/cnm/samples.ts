@@ -2,12 +2,11 @@ import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../src/cnm
 import { type Family, type Id, newId, parseAddress, parseInterfaceAddress } from "../../src/core/index.ts";
 import { seededRandom } from "./deterministic.ts";
 
-/** Returns the id for a text, always the same one. */
+/** Derives a deterministic ID from a string. */
 export function idOf(text: string): Id {
   return newId(seededRandom(text));
 }
 
-/** Returns the record of a network. */
 export function networkRecord(name: string, more: Partial<NetworkRecord> = {}): NetworkRecord {
   return {
     id: idOf(name),
@@ -30,7 +29,6 @@ export function networkRecord(name: string, more: Partial<NetworkRecord> = {}): 
   };
 }
 
-/** Returns the record of a sandbox. */
 export function sandboxRecord(containerId: string, more: Partial<SandboxRecord> = {}): SandboxRecord {
   return {
     id: idOf(containerId),
@@ -53,7 +51,7 @@ export function sandboxRecord(containerId: string, more: Partial<SandboxRecord> 
   };
 }
 
-/** Returns the record of an endpoint, connected to `sandbox` if that is given. */
+/** Builds an endpoint record, joined to `sandbox` if provided. */
 export function endpointRecord(
   network: string,
   name: string,

@@ -3,7 +3,7 @@ import type { KernelObject } from "../../src/kernel/index.ts";
 import type { StableNames } from "./records/tables-text.ts";
 import type { World } from "./world.ts";
 
-/** The words of a command: arguments, and the values of options such as `--name`, which can occur several times. */
+/** A parsed command line: positional arguments and the values of repeatable flags like `--name`. */
 interface Words {
   readonly plain: readonly string[];
   readonly given: ReadonlyMap<string, readonly string[]>;
@@ -56,7 +56,7 @@ function maybe<K extends string, V>(key: K, value: V | undefined): { readonly [P
   return value === undefined ? {} : ({ [key]: value } as { readonly [P in K]: V });
 }
 
-/** Runs a line of a scenario. Returns lines to show in addition to the tables. Throws weft's errors. */
+/** Runs one scenario line and returns any output to print with the state dump. Errors propagate. */
 export async function runCommand(world: World, names: StableNames, line: string): Promise<readonly string[]> {
   const words = wordsOf(line);
   const [verb = "", ...rest] = words.plain;
@@ -68,7 +68,7 @@ export async function runCommand(world: World, names: StableNames, line: string)
 
 type Command = (world: World, words: Words, names: StableNames) => Promise<readonly string[] | undefined>;
 
-/** A command that returns no lines of its own, because the tables show its result. */
+/** Wraps a command that has no output because the state dump shows its effect. */
 function doing(work: (world: World, words: Words, names: StableNames) => unknown): Command {
   return async (world, words, names) => {
     await work(world, words, names);
@@ -107,7 +107,7 @@ function networkOptions(words: Words): NetworkOptions {
   };
 }
 
-/** Parses `--set name=value`, which can occur several times, or `--none` for no bridge. */
+/** Parses repeated `--set name=value` flags, or `--none` to disable the bridge. */
 function bridgeSettings(words: Words): DefaultBridge | "none" {
   if (words.given.has("none")) return "none";
   const read = (text: string) => (/^(true|false|[0-9]+)$/.test(text) ? JSON.parse(text) : text);
@@ -196,7 +196,7 @@ const commands: Readonly<Record<string, Command>> = {
     const failures = await world.controller.repair();
     return failures.map(({ what, error }) => `not repaired: ${what}: ${String(error)}`);
   },
-  // The tables do not show a sandbox's sysctls.
+  // The state dump does not include sandbox sysctls.
   sysctl: async (world, words) => {
     const netns = world.controller.sandbox(arg(words, 0)).key;
     const lookUp = words.plain

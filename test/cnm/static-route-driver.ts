@@ -65,7 +65,7 @@ export class StaticRouteDriver extends NativeDriver {
   }
 }
 
-/** Returns the network without `route`, which the bridge driver does not know. */
+/** Strips the `route` option, which the bridge driver does not recognize. */
 function plain<N extends Pick<DriverNetwork, "options">>(network: N): N {
   const { [routeOption]: _, ...options } = network.options;
   return { ...network, options };

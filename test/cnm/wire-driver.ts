@@ -10,7 +10,7 @@ import {
 import type { Wanted } from "../../src/reconciler/index.ts";
 import { plainHost } from "../drivers/bridge-facts.ts";
 
-/** A bridge driver whose bridges are connected to a physical network, by ports that the tests add. */
+/** A bridge driver whose bridges reach a physical network through ports added by the test. */
 export class WireDriver extends NativeDriver {
   readonly name = "wire";
   readonly #bridge = new BridgeDriver(plainHost);

@@ -40,7 +40,6 @@ import { TwinFacts, TwinKernel } from "./twin/twin-host.ts";
 
 const resolvConf = "nameserver 192.0.2.53\nnameserver 127.0.0.1\nsearch example.org\noptions timeout:2\n";
 
-/** Options of a test's {@link World}. */
 export interface WorldOptions {
   readonly seed?: string;
   /** Returns additional drivers for each new controller. */
@@ -54,16 +53,14 @@ export interface WorldOptions {
   readonly defaultNetworkOptions?: NonNullable<ControllerParts["defaultNetworkOptions"]>;
 }
 
-/**
- * A host with a controller, either in memory or in a network namespace of this machine. The same test can run on both.
- */
+/** A test host with a controller, either in memory or in a real network namespace. */
 export class World {
   readonly events: ControllerEvent[] = [];
   readonly held = new HeldLedger();
   readonly clock = new TestClock();
   readonly paths: RootPaths;
   readonly hand: HostHand;
-  /** Tells the controller that a sandbox has looked up a name. */
+  /** Notifies the controller of a DNS lookup from a sandbox. */
   hearLookup = async (_: NameLookup) => {};
   readonly #options: WorldOptions;
   readonly #base: WorldBase;
@@ -79,12 +76,10 @@ export class World {
     this.hand = base.hand;
   }
 
-  /** The path of the host's network namespace. */
   get hostNetnsPath(): string {
     return this.#base.hostNetnsPath;
   }
 
-  /** The open controller. */
   get controller(): Controller {
     if (this.#controller === undefined) throw new Error("no controller is open");
     return this.#controller;
@@ -96,13 +91,12 @@ export class World {
     return this.#parts;
   }
 
-  /** The kernel in memory. Throws for a world on Linux. */
+  /** The in-memory kernel. Throws if the test is running on the real kernel. */
   get twin(): TwinKernel {
     if (this.bare.kernel instanceof TwinKernel) return this.bare.kernel;
     throw new Error("this world is not in memory");
   }
 
-  /** Opens a controller. */
   async open(): Promise<Controller> {
     const parts = await this.#base.open();
     this.#parts = parts;
@@ -145,10 +139,7 @@ export class World {
     return this.open();
   }
 
-  /**
-   * Drops the controller without closing it, as if its process had died, and opens a new one. `meanwhile` runs in
-   * between.
-   */
+  /** Simulates a crash: abandons the controller, runs `meanwhile`, then opens a new controller. */
   async kill(meanwhile: () => void = () => {}): Promise<Controller> {
     this.#controller = undefined;
     this.held.forget();
@@ -165,7 +156,7 @@ export class World {
     await this.bare.store.transact(() => {});
   }
 
-  /** Closes everything, even after a failure. */
+  /** Closes everything, even if a cleanup step fails. */
   async end(): Promise<void> {
     await runAll("end of the world", [
       () => this.#controller?.close(),
@@ -175,20 +166,20 @@ export class World {
   }
 }
 
-/** The parts of one controller. */
+/** The dependencies of one controller instance. */
 export interface OpenParts {
   readonly kernel: Kernel;
   readonly store: Store;
   readonly facts: HostFacts;
   readonly held: ControllerParts["held"];
   readonly hostPorts: HostPorts;
-  /** Closes the parts, called when the controller is closed. */
+  /** Closes the dependencies when the controller closes. */
   close(): Promise<void>;
-  /** Closes only the parts that disappear with a process. */
+  /** Closes only the resources that would be lost in a process crash. */
   die(): Promise<void>;
 }
 
-/** The parts that survive the controller. */
+/** Host state that outlives a controller. */
 export interface WorldBase {
   readonly root: string;
   readonly hostNetnsPath: string;
@@ -198,7 +189,7 @@ export interface WorldBase {
   end(): Promise<void>;
 }
 
-/** Runs `body` with a host in memory. */
+/** Runs `body` against an in-memory host. */
 export async function withTwin(
   body: (world: World) => Promise<void>,
   options: WorldOptions = {},
@@ -207,7 +198,7 @@ export async function withTwin(
   await inWorld(twinBase(kernel, new TwinFacts(kernel, resolvConf)), body, options);
 }
 
-/** Returns the parts of a host in memory that survive its controller. */
+/** Creates the in-memory host state that outlives a controller. */
 export function twinBase(kernel: TwinKernel, facts: TwinFacts): WorldBase {
   let store = new MemoryStore();
   const sockets = new MemoryPortSockets();
@@ -226,7 +217,7 @@ export function twinBase(kernel: TwinKernel, facts: TwinFacts): WorldBase {
         facts,
         held: [portHandler(hostPorts, new MemoryPortProxies())],
         hostPorts,
-        // The data must survive the closing, as on disk.
+        // The data must survive a close, as it would on disk.
         close: async () => {
           hostPorts.close();
           store = await copyOf(store);
@@ -248,7 +239,7 @@ async function copyOf(store: MemoryStore): Promise<MemoryStore> {
   return copy;
 }
 
-/** Runs `body` with a host in a new network namespace of this machine. */
+/** Runs `body` against a host in a fresh network namespace on the real kernel. */
 export async function withLinux(
   body: (world: World) => Promise<void>,
   options: WorldOptions = {},
@@ -335,7 +326,7 @@ async function inWorld(base: WorldBase, body: (world: World) => Promise<void>, o
     await world.open();
     await body(world);
   } catch (error) {
-    await world.end().catch(() => {}); // the first error is the relevant one
+    await world.end().catch(() => {}); // keep the original error
     throw error;
   }
   await world.end();

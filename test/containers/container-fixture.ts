@@ -11,7 +11,7 @@ import { type World, type WorldOptions, withTwin } from "../cnm/world.ts";
 import { testJobs } from "../core/job-fixture.ts";
 import { FakeCommands } from "./fake-commands.ts";
 
-/** The containers of a daemon, with the kernel in memory and commands without processes. */
+/** A container manager backed by an in-memory kernel and fake processes. */
 export class ContainerFixture {
   readonly world: World;
   readonly commands = new FakeCommands();
@@ -36,7 +36,7 @@ export class ContainerFixture {
     return this.#manager;
   }
 
-  /** Starts a daemon. */
+  /** Simulates daemon startup. */
   async open(): Promise<ContainerManager> {
     const { controller } = this.world;
     await controller.ensurePredefined({ bridge: {} });
@@ -59,14 +59,14 @@ export class ContainerFixture {
     return this.#manager;
   }
 
-  /** Kills the daemon and starts another. Commands continue to run. */
+  /** Simulates a daemon crash and restart. Containers keep running. */
   async crash(): Promise<ContainerManager> {
     await this.#manager?.close();
     await this.world.kill();
     return this.open();
   }
 
-  /** Returns the controller's sandboxes, by name. */
+  /** Returns the sorted names of the controller's sandboxes. */
   modelled(): readonly string[] {
     return this.world.controller
       .sandboxes()
@@ -79,26 +79,26 @@ export class ContainerFixture {
   }
 }
 
-/** Stands in for an operation on images, in a test whose commands have none. */
+/** Stub for image operations in tests that do not use images. */
 export function noImage(): never {
-  assert.fail("the test has no images");
+  assert.fail("this test does not use images");
 }
 
 function eventText({ Action, Actor }: NewEvent): string {
   return [Action, ...Object.values(Actor.Attributes ?? {})].join(" "); // the first attribute is the name
 }
 
-/** Returns a request as a client sends it, after the checks. */
+/** Builds a validated container create request. */
 export function request(facts: ContainerCreateInput): ContainerCreate {
   return ContainerCreate.parse(facts);
 }
 
-/** Returns a request for a sandbox with a command. */
+/** Builds a create request for a container that runs a process. */
 export function withCommand(name: string, facts: Partial<ContainerCreateInput> = {}): ContainerCreate {
   return request({ Name: name, Command: { Args: ["sleep", "60"] }, ...facts });
 }
 
-/** Runs `use` with the containers of a daemon, with the kernel in memory. */
+/** Defines a test that runs `use` with a fresh {@link ContainerFixture}. */
 export function containerTest(
   name: string,
   use: (kept: ContainerFixture) => Promise<void>,

@@ -14,39 +14,39 @@ const until = async (isSo: () => boolean) => {
   assert.ok(isSo());
 };
 
-suite("the life of a sandbox", () => {
-  containerTest(
-    "create with start connects the sandbox to its network and runs its command",
-    async (fixture) => {
-      await fixture.manager.createContainer(withCommand("web"), { start: true });
-      const { id } = fixture.record("web");
-      assert.equal(statusOf(fixture.record("web")), "running");
-      assert.deepEqual(endpointsOf(fixture, "web"), ["bridge"]);
-      assert.equal(fixture.commands.only().netnsPath, fixture.manager.openSandboxes.get(id)?.key);
-      assert.deepEqual(fixture.events, ["create web", "start web"]);
-    },
-  );
+suite("container lifecycle", () => {
+  containerTest("create with start connects the container to its network and runs it", async (fixture) => {
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
+    const { id } = fixture.record("web");
+    assert.equal(statusOf(fixture.record("web")), "running");
+    assert.deepEqual(endpointsOf(fixture, "web"), ["bridge"]);
+    assert.equal(fixture.commands.only().netnsPath, fixture.manager.openSandboxes.get(id)?.key);
+    assert.deepEqual(fixture.events, ["create web", "start web"]);
+  });
 
-  containerTest("create without start does not open the sandbox, start does", async (fixture) => {
+  containerTest("does not create the sandbox until the container starts", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: false });
     assert.equal(statusOf(fixture.record("web")), "created");
     assert.deepEqual(fixture.modelled(), []);
     await fixture.manager.startContainer("web");
     assert.deepEqual(fixture.modelled(), ["web"]);
-    await fixture.manager.startContainer("web"); // it is already running
+    await fixture.manager.startContainer("web"); // already running
     assert.equal(fixture.commands.running.size, 1);
   });
 
-  containerTest("a sandbox without a command is always open and cannot be started", async (fixture) => {
-    await fixture.manager.createContainer(request({ Name: "pod" }), { start: false });
-    assert.deepEqual(endpointsOf(fixture, "pod"), ["bridge"]);
-    await assert.rejects(fixture.manager.startContainer("pod"), { code: "NO_COMMAND" });
-    await fixture.manager.removeContainer("pod", { force: false });
-    assert.deepEqual(fixture.modelled(), []);
-  });
+  containerTest(
+    "a container with no command is connected immediately and cannot be started",
+    async (fixture) => {
+      await fixture.manager.createContainer(request({ Name: "pod" }), { start: false });
+      assert.deepEqual(endpointsOf(fixture, "pod"), ["bridge"]);
+      await assert.rejects(fixture.manager.startContainer("pod"), { code: "NO_COMMAND" });
+      await fixture.manager.removeContainer("pod", { force: false });
+      assert.deepEqual(fixture.modelled(), []);
+    },
+  );
 
   containerTest(
-    "remove needs four digits of an id, because fewer may be a mistyped name",
+    "remove requires at least 4 ID characters, to guard against mistyped names",
     async (fixture) => {
       const { manager } = fixture;
       const { Id } = await manager.createContainer(withCommand("web"), { start: false });
@@ -61,7 +61,7 @@ suite("the life of a sandbox", () => {
     },
   );
 
-  containerTest("the end of a command closes its sandbox and is recorded", async (fixture) => {
+  containerTest("records the exit code and deletes the sandbox on exit", async (fixture) => {
     await fixture.manager.createContainer(withCommand("job", { Ports: ["8080:80"] }), {
       start: true,
     });
@@ -72,13 +72,13 @@ suite("the life of a sandbox", () => {
     assert.deepEqual(fixture.modelled(), []);
     assert.deepEqual(fixture.record("job").ending?.code, 3);
     assert.equal(await fixture.manager.wait("job", forever), 3);
-    // The port is free for another sandbox.
+    // The port is now free for another container.
     await fixture.manager.createContainer(withCommand("next", { Ports: ["8080:80"] }), { start: true });
     assert.equal(fixture.record(id).name, "job");
   });
 
   containerTest(
-    "a sandbox with AutoRemove disappears with its command, and callers of wait get the exit code",
+    "AutoRemove deletes the container on exit, and wait still returns the exit code",
     async (fixture) => {
       await fixture.manager.createContainer(withCommand("once", { AutoRemove: true }), { start: true });
       const status = fixture.manager.wait("once", forever);
@@ -103,7 +103,7 @@ suite("the life of a sandbox", () => {
     assert.equal(fixture.commands.running.size, 0);
   });
 
-  containerTest("restart runs the command again in the same namespace", async (fixture) => {
+  containerTest("restart reuses the network namespace", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     const { id } = fixture.record("web");
     const before = fixture.manager.openSandboxes.get(id);
@@ -113,25 +113,22 @@ suite("the life of a sandbox", () => {
     assert.equal(statusOf(fixture.record("web")), "running");
   });
 
-  containerTest(
-    "the restart policy restarts the command, with growing delays, and counts the restarts",
-    async (fixture) => {
-      const config = withCommand("flaky", { RestartPolicy: { Name: "on-failure", MaximumRetryCount: 2 } });
-      await fixture.manager.createContainer(config, { start: true });
-      for (const restarts of [1, 2]) {
-        fixture.commands.only().finish(1);
-        await until(() => statusOf(fixture.record("flaky")) === "restarting");
-        assert.deepEqual(fixture.modelled(), ["flaky"]); // it keeps its addresses
-        fixture.clock.wakeAll();
-        await until(() => statusOf(fixture.record("flaky")) === "running");
-        assert.equal(fixture.record("flaky").restarts, restarts);
-      }
+  containerTest("restarts a failing container with backoff and counts the restarts", async (fixture) => {
+    const config = withCommand("flaky", { RestartPolicy: { Name: "on-failure", MaximumRetryCount: 2 } });
+    await fixture.manager.createContainer(config, { start: true });
+    for (const restarts of [1, 2]) {
       fixture.commands.only().finish(1);
-      await until(() => statusOf(fixture.record("flaky")) === "exited");
-      assert.deepEqual(fixture.modelled(), []);
-      assert.deepEqual(fixture.clock.sleeps.slice(-2), [100, 200]);
-    },
-  );
+      await until(() => statusOf(fixture.record("flaky")) === "restarting");
+      assert.deepEqual(fixture.modelled(), ["flaky"]); // it keeps its addresses
+      fixture.clock.wakeAll();
+      await until(() => statusOf(fixture.record("flaky")) === "running");
+      assert.equal(fixture.record("flaky").restarts, restarts);
+    }
+    fixture.commands.only().finish(1);
+    await until(() => statusOf(fixture.record("flaky")) === "exited");
+    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.clock.sleeps.slice(-2), [100, 200]);
+  });
 
   containerTest("the restart policy retries any start failure and reports the reason", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
@@ -156,7 +153,7 @@ suite("the life of a sandbox", () => {
     assert.deepEqual([reasons(), fixture.record("web").restarts], [[], 1]);
   });
 
-  containerTest("stop during the delay before a restart prevents the restart", async (fixture) => {
+  containerTest("stop during restart backoff cancels the restart", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
@@ -169,7 +166,7 @@ suite("the life of a sandbox", () => {
     assert.equal(fixture.commands.running.size, 0);
   });
 
-  containerTest("kill sends signals to a running command and is refused for others", async (fixture) => {
+  containerTest("kill signals a running container and rejects a stopped one", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     await fixture.manager.killContainer("web", { signal: "SIGHUP" });
     assert.deepEqual(fixture.commands.only().signals, ["SIGHUP"]);
@@ -203,10 +200,10 @@ suite("the life of a sandbox", () => {
   );
 
   containerTest(
-    "a command that was killed to stop it is not restarted by the next daemon",
+    "a container killed with its stop signal stays stopped after a daemon restart",
     async (fixture) => {
       await fixture.manager.createContainer(lasting("web"), { start: true });
-      await fixture.manager.killContainer("web", { signal: "SIGINT" }); // the command takes its time to end
+      await fixture.manager.killContainer("web", { signal: "SIGINT" }); // the process is slow to exit
       await fixture.manager.close();
       fixture.commands.only().finish(130);
       await new Promise(setImmediate);
@@ -218,7 +215,7 @@ suite("the life of a sandbox", () => {
     },
   );
 
-  containerTest("kill during the delay before a restart prevents the restart", async (fixture) => {
+  containerTest("kill during restart backoff cancels the restart", async (fixture) => {
     await fixture.manager.createContainer(lasting("web"), { start: true });
     const status = fixture.manager.wait("web", forever);
     fixture.commands.only().finish(3);
@@ -235,7 +232,7 @@ suite("the life of a sandbox", () => {
     assert.equal(fixture.events.at(-1), "kill web SIGKILL");
   });
 
-  containerTest("kill with another signal during a restart does not prevent the restart", async (fixture) => {
+  containerTest("kill does not cancel an explicit restart in progress", async (fixture) => {
     await fixture.manager.createContainer(lasting("web"), { start: true });
     const first = fixture.commands.only();
     first.isDeaf = true;
@@ -247,7 +244,7 @@ suite("the life of a sandbox", () => {
     assert.equal(fixture.record("web").stopped, false);
   });
 
-  containerTest("closing the daemon interrupts a slow stop, which still counts", async (fixture) => {
+  containerTest("a stop interrupted by daemon shutdown still prevents restarts", async (fixture) => {
     await fixture.manager.createContainer(lasting("web"), { start: true });
     const command = fixture.commands.only();
     command.isDeaf = true;
@@ -265,7 +262,7 @@ suite("the life of a sandbox", () => {
     await until(() => statusOf(fixture.record("web")) === "exited");
   });
 
-  containerTest("a running sandbox can only be removed with force", async (fixture) => {
+  containerTest("removing a running container requires force", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     await assert.rejects(fixture.manager.removeContainer("web", { force: false }), {
       code: "CONTAINER_RUNNING",
@@ -285,7 +282,7 @@ suite("a failed create leaves nothing behind", () => {
     await fixture.manager.createContainer(withCommand("web"), { start: true }); // the name is free
   };
 
-  containerTest("a command that cannot be created", async (fixture) => {
+  containerTest("cleans up when the process cannot be created", async (fixture) => {
     fixture.commands.refuse = new WeftError("INVALID_COMMAND", "no such command");
     await assert.rejects(fixture.manager.createContainer(withCommand("web"), { start: true }), {
       code: "INVALID_COMMAND",
@@ -293,7 +290,7 @@ suite("a failed create leaves nothing behind", () => {
     await nothingLeft(fixture);
   });
 
-  containerTest("a command that cannot start, after it was recorded", async (fixture) => {
+  containerTest("cleans up when the process fails to start after being recorded", async (fixture) => {
     fixture.commands.refuseLate = new WeftError("INVALID_COMMAND", "exec failed");
     await assert.rejects(fixture.manager.createContainer(withCommand("web"), { start: true }), {
       code: "INVALID_COMMAND",
@@ -301,7 +298,7 @@ suite("a failed create leaves nothing behind", () => {
     await nothingLeft(fixture);
   });
 
-  containerTest("a missing network, a taken port, a taken address", async (fixture) => {
+  containerTest("cleans up after an invalid or conflicting request", async (fixture) => {
     await fixture.manager.createContainer(withCommand("first", { Ports: ["8080:80"] }), { start: true });
     await fixture.world.controller.createNetwork("bridge", "net", {
       ipam: { subnets: [{ subnet: "10.9.0.0/24" }] },
@@ -316,7 +313,7 @@ suite("a failed create leaves nothing behind", () => {
       [withCommand("web", { AutoRemove: true, RestartPolicy: { Name: "always" } }), "INVALID_OPTION"],
       [withCommand("we/b"), "INVALID_NAME"],
       [withCommand("first"), "CONTAINER_EXISTS"],
-      [withCommand("First"), "CONTAINER_EXISTS"], // the same name in DNS
+      [withCommand("First"), "CONTAINER_EXISTS"], // DNS ignores case
     ] as const;
     for (const [config, code] of refused) {
       const words = JSON.stringify([config.Name, config.Ports, config.NetworkMode, config.Networks]);
@@ -341,42 +338,36 @@ suite("a failed create leaves nothing behind", () => {
   });
 });
 
-suite("networks of a sandbox", () => {
+suite("container network attachments", () => {
   const withNet = async (fixture: ContainerFixture) => {
     await fixture.world.controller.createNetwork("bridge", "back", {});
     await fixture.manager.createContainer(withCommand("web"), { start: true });
   };
 
-  containerTest(
-    "connect and disconnect work on running sandboxes and are remembered for others",
-    async (fixture) => {
-      await withNet(fixture);
-      await fixture.manager.connect("web", { Network: "back", Aliases: ["w"] });
-      assert.deepEqual(endpointsOf(fixture, "web"), ["back", "bridge"]);
-      await fixture.manager.disconnect("web", "bridge");
-      await fixture.manager.restartContainer("web", { timeout: 0 });
-      await fixture.manager.stopContainer("web", { timeout: 0 });
-      await fixture.manager.startContainer("web");
-      assert.deepEqual(endpointsOf(fixture, "web"), ["back"]);
-      assert.deepEqual(fixture.record("web").networks, [{ Network: "back", Aliases: ["w"] }]);
-    },
-  );
+  containerTest("connect and disconnect apply immediately and persist across restarts", async (fixture) => {
+    await withNet(fixture);
+    await fixture.manager.connect("web", { Network: "back", Aliases: ["w"] });
+    assert.deepEqual(endpointsOf(fixture, "web"), ["back", "bridge"]);
+    await fixture.manager.disconnect("web", "bridge");
+    await fixture.manager.restartContainer("web", { timeout: 0 });
+    await fixture.manager.stopContainer("web", { timeout: 0 });
+    await fixture.manager.startContainer("web");
+    assert.deepEqual(endpointsOf(fixture, "web"), ["back"]);
+    assert.deepEqual(fixture.record("web").networks, [{ Network: "back", Aliases: ["w"] }]);
+  });
 
-  containerTest(
-    "connect refuses a network that the sandbox is on, and disconnect one that it is not on",
-    async (fixture) => {
-      await withNet(fixture);
-      await assert.rejects(fixture.manager.connect("web", { Network: "bridge" }), {
-        code: "ENDPOINT_EXISTS",
-      });
-      await assert.rejects(fixture.manager.disconnect("web", "back"), { code: "ENDPOINT_NOT_FOUND" });
-      await assert.rejects(fixture.manager.connect("web", { Network: "nowhere" }), {
-        code: "NETWORK_NOT_FOUND",
-      });
-    },
-  );
+  containerTest("rejects connecting twice or disconnecting from an unattached network", async (fixture) => {
+    await withNet(fixture);
+    await assert.rejects(fixture.manager.connect("web", { Network: "bridge" }), {
+      code: "ENDPOINT_EXISTS",
+    });
+    await assert.rejects(fixture.manager.disconnect("web", "back"), { code: "ENDPOINT_NOT_FOUND" });
+    await assert.rejects(fixture.manager.connect("web", { Network: "nowhere" }), {
+      code: "NETWORK_NOT_FOUND",
+    });
+  });
 
-  containerTest("connect brings back a network that the sandbox lost with its cluster", async (fixture) => {
+  containerTest("connect restores an endpoint lost when the node left its cluster", async (fixture) => {
     await withNet(fixture);
     await fixture.manager.connect("web", { Network: "back", Aliases: ["w"] });
     for (const endpoint of fixture.world.controller.network("back").endpoints())
@@ -386,46 +377,40 @@ suite("networks of a sandbox", () => {
     assert.deepEqual(fixture.record("web").networks, [{ Network: "bridge" }, { Network: "back" }]);
   });
 
-  containerTest(
-    "a network that was removed while a sandbox was stopped can be replaced by another",
-    async (fixture) => {
-      const { manager, world } = fixture;
-      await withNet(fixture);
-      const { id } = await world.controller.createNetwork("bridge", "gone", {});
-      for (const name of ["one", "two"])
-        await manager.createContainer(withCommand(name, { Networks: [{ Network: id.slice(0, 12) }] }), {
-          start: false,
-        });
-      await world.controller.network(id).delete();
-      await assert.rejects(manager.startContainer("one"), {
-        code: "NETWORK_NOT_FOUND",
-        message: "network gone not found: create it again, or run `weft network disconnect gone one`",
+  containerTest("can replace a network that was removed while the container was stopped", async (fixture) => {
+    const { manager, world } = fixture;
+    await withNet(fixture);
+    const { id } = await world.controller.createNetwork("bridge", "gone", {});
+    for (const name of ["one", "two"])
+      await manager.createContainer(withCommand(name, { Networks: [{ Network: id.slice(0, 12) }] }), {
+        start: false,
       });
-      await manager.connect("one", { Network: "back" });
-      assert.equal(await manager.disconnect("one", "gone"), "gone");
-      await assert.rejects(manager.disconnect("one", "gone"), { code: "NETWORK_NOT_FOUND" });
-      await manager.startContainer("one");
-      assert.deepEqual(endpointsOf(fixture, "one"), ["back"]);
-      await world.controller.createNetwork("bridge", "gone", {});
-      await manager.startContainer("two");
-      assert.deepEqual(endpointsOf(fixture, "two"), ["gone"]);
-    },
-  );
+    await world.controller.network(id).delete();
+    await assert.rejects(manager.startContainer("one"), {
+      code: "NETWORK_NOT_FOUND",
+      message: "network gone not found: create it again, or run `weft network disconnect gone one`",
+    });
+    await manager.connect("one", { Network: "back" });
+    assert.equal(await manager.disconnect("one", "gone"), "gone");
+    await assert.rejects(manager.disconnect("one", "gone"), { code: "NETWORK_NOT_FOUND" });
+    await manager.startContainer("one");
+    assert.deepEqual(endpointsOf(fixture, "one"), ["back"]);
+    await world.controller.createNetwork("bridge", "gone", {});
+    await manager.startContainer("two");
+    assert.deepEqual(endpointsOf(fixture, "two"), ["gone"]);
+  });
 
-  containerTest(
-    "a sandbox in another one's namespace has the same key and cannot be connected to networks",
-    async (fixture) => {
-      await withNet(fixture);
-      await fixture.manager.createContainer(withCommand("side", { NetworkMode: "container:web" }), {
-        start: true,
-      });
-      const [first, second] = [...fixture.commands.running.values()];
-      assert.equal(second?.netnsPath, first?.netnsPath);
-      await assert.rejects(fixture.manager.connect("side", { Network: "back" }), { code: "INVALID_OPTION" });
-    },
-  );
+  containerTest("container network mode shares the namespace and rejects connect", async (fixture) => {
+    await withNet(fixture);
+    await fixture.manager.createContainer(withCommand("side", { NetworkMode: "container:web" }), {
+      start: true,
+    });
+    const [first, second] = [...fixture.commands.running.values()];
+    assert.equal(second?.netnsPath, first?.netnsPath);
+    await assert.rejects(fixture.manager.connect("side", { Network: "back" }), { code: "INVALID_OPTION" });
+  });
 
-  containerTest("a stopped sandbox keeps its namespace while another one uses it", async (fixture) => {
+  containerTest("keeps a stopped container's namespace while it is shared", async (fixture) => {
     await withNet(fixture);
     const { id } = fixture.record("web");
     const before = fixture.manager.openSandboxes.get(id)?.id;
@@ -455,7 +440,7 @@ suite("networks of a sandbox", () => {
     await assert.rejects(fixture.manager.startContainer("side"), { code: "CONTAINER_NOT_RUNNING" });
   });
 
-  containerTest("a sandbox is not removed while another one starts in its namespace", async (fixture) => {
+  containerTest("cannot remove a container while another starts in its namespace", async (fixture) => {
     const { commands, manager } = fixture;
     await manager.createContainer(request({ Name: "pod" }), { start: false });
     const create = commands.create.bind(commands);
@@ -467,7 +452,7 @@ suite("networks of a sandbox", () => {
   });
 
   containerTest(
-    "a new sandbox does not take the place of a removed one whose namespace others used",
+    "a container that reuses a removed container's name does not inherit its dependents",
     async (fixture) => {
       await withNet(fixture);
       await fixture.manager.createContainer(withCommand("side", { NetworkMode: "container:web" }), {
@@ -481,7 +466,7 @@ suite("networks of a sandbox", () => {
     },
   );
 
-  containerTest("a removed sandbox takes its namespace from those that use it", async (fixture) => {
+  containerTest("force-removing a container deletes its namespace even if shared", async (fixture) => {
     await withNet(fixture);
     await fixture.manager.createContainer(withCommand("side", { NetworkMode: "container:web" }), {
       start: true,
@@ -497,11 +482,11 @@ suite("networks of a sandbox", () => {
   });
 });
 
-suite("a client that attaches before the start", () => {
-  containerTest("gets a prepared container, starts it, and learns its exit code", async (fixture) => {
+suite("a client that attaches before the container starts", () => {
+  containerTest("gets a prepared container, starts it and receives its exit code", async (fixture) => {
     await fixture.manager.createContainer(withCommand("shell", { AutoRemove: true }), { start: false });
     await fixture.manager.attach("shell");
-    await fixture.manager.attach("shell"); // a second call does no harm
+    await fixture.manager.attach("shell"); // attach is idempotent
     const command = fixture.commands.only();
     assert.equal(statusOf(fixture.record("shell")), "created");
     const status = fixture.manager.run("shell", forever);
@@ -512,7 +497,7 @@ suite("a client that attaches before the start", () => {
     assert.deepEqual(fixture.modelled(), []);
   });
 
-  containerTest("learns the exit code of this run, even if others follow", async (fixture) => {
+  containerTest("receives the first exit code even if the container restarts", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: false,
     });
@@ -524,7 +509,7 @@ suite("a client that attaches before the start", () => {
     assert.equal(statusOf(fixture.record("web")), "restarting");
   });
 
-  containerTest("leaves a closed sandbox if it never starts the command", async (fixture) => {
+  containerTest("leaks no sandbox if it never starts the container", async (fixture) => {
     await fixture.manager.createContainer(withCommand("shell"), { start: false });
     await fixture.manager.attach("shell");
     assert.deepEqual(fixture.modelled(), ["shell"]);
@@ -534,37 +519,34 @@ suite("a client that attaches before the start", () => {
     await fixture.manager.startContainer("shell");
   });
 
-  containerTest(
-    "cannot attach after the end of the command, or during the delay before a restart",
-    async (fixture) => {
-      await fixture.manager.createContainer(withCommand("job"), { start: true });
-      const ended = fixture.manager.wait("job", forever);
-      fixture.commands.only().finish(1);
-      await ended;
-      const refused = { code: "CONTAINER_NOT_RUNNING", message: "sandbox job is not running" };
-      await assert.rejects(fixture.manager.attach("job"), refused);
-      assert.deepEqual(fixture.modelled(), [], "it has no address again");
+  containerTest("cannot attach to a container that has exited or is in restart backoff", async (fixture) => {
+    await fixture.manager.createContainer(withCommand("job"), { start: true });
+    const ended = fixture.manager.wait("job", forever);
+    fixture.commands.only().finish(1);
+    await ended;
+    const refused = { code: "CONTAINER_NOT_RUNNING", message: "sandbox job is not running" };
+    await assert.rejects(fixture.manager.attach("job"), refused);
+    assert.deepEqual(fixture.modelled(), [], "attach must not reallocate an address");
 
-      await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
-        start: true,
-      });
-      fixture.commands.only().finish(1);
-      await until(() => statusOf(fixture.record("web")) === "restarting");
-      const waits = "sandbox web is restarting, wait until it is running";
-      await assert.rejects(fixture.manager.attach("web"), { code: "CONTAINER_NOT_RUNNING", message: waits });
-      fixture.clock.wakeAll();
-      await until(() => statusOf(fixture.record("web")) === "running");
-    },
-  );
+    await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
+      start: true,
+    });
+    fixture.commands.only().finish(1);
+    await until(() => statusOf(fixture.record("web")) === "restarting");
+    const waits = "sandbox web is restarting, wait until it is running";
+    await assert.rejects(fixture.manager.attach("web"), { code: "CONTAINER_NOT_RUNNING", message: waits });
+    fixture.clock.wakeAll();
+    await until(() => statusOf(fixture.record("web")) === "running");
+  });
 
-  containerTest("cannot start a running command", async (fixture) => {
+  containerTest("cannot start a running container", async (fixture) => {
     await fixture.manager.createContainer(withCommand("shell"), { start: true });
     await assert.rejects(fixture.manager.run("shell", forever), { code: "CONTAINER_RUNNING" });
   });
 });
 
 suite("after a crash, the daemon", () => {
-  containerTest("finds running commands and learns of their ends", async (fixture) => {
+  containerTest("recovers running containers and detects when they exit", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     await fixture.crash();
     assert.equal(statusOf(fixture.record("web")), "running");
@@ -573,7 +555,7 @@ suite("after a crash, the daemon", () => {
     assert.equal(await fixture.manager.wait("web", forever), 4);
   });
 
-  containerTest("reports an unknown exit code for commands that ended in the meantime", async (fixture) => {
+  containerTest("reports an unknown exit code for containers that exited meanwhile", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     await fixture.manager.close();
     fixture.commands.only().finish(0);
@@ -584,7 +566,7 @@ suite("after a crash, the daemon", () => {
     assert.deepEqual(fixture.modelled(), []);
   });
 
-  containerTest("restarts commands according to their policies", async (fixture) => {
+  containerTest("restarts containers according to their restart policies", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
@@ -596,34 +578,28 @@ suite("after a crash, the daemon", () => {
     await until(() => statusOf(fixture.record("web")) === "running");
   });
 
-  containerTest(
-    "restarts a command in the namespace of a sandbox whose command ended for good",
-    async (fixture) => {
-      await fixture.manager.createContainer(withCommand("web"), { start: true });
-      const config = withCommand("side", { NetworkMode: "container:web", RestartPolicy: { Name: "always" } });
-      await fixture.manager.createContainer(config, { start: true });
-      await fixture.manager.close();
-      for (const command of fixture.commands.running.values()) command.finish(0);
-      await new Promise(setImmediate);
-      await fixture.crash();
-      fixture.clock.wakeAll();
-      await until(() => statusOf(fixture.record("side")) === "running");
-      assert.equal(statusOf(fixture.record("web")), "exited");
-      const { id } = fixture.record("web");
-      assert.equal(fixture.commands.only().netnsPath, fixture.manager.openSandboxes.get(id)?.key);
-    },
-  );
+  containerTest("restarts a container that shares the namespace of an exited container", async (fixture) => {
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
+    const config = withCommand("side", { NetworkMode: "container:web", RestartPolicy: { Name: "always" } });
+    await fixture.manager.createContainer(config, { start: true });
+    await fixture.manager.close();
+    for (const command of fixture.commands.running.values()) command.finish(0);
+    await new Promise(setImmediate);
+    await fixture.crash();
+    fixture.clock.wakeAll();
+    await until(() => statusOf(fixture.record("side")) === "running");
+    assert.equal(statusOf(fixture.record("web")), "exited");
+    const { id } = fixture.record("web");
+    assert.equal(fixture.commands.only().netnsPath, fixture.manager.openSandboxes.get(id)?.key);
+  });
 
-  containerTest(
-    "removes the remains of an interrupted create, so that the network can be deleted",
-    async (fixture) => {
-      // The crash came between the creation of the sandbox in the controller and its record.
-      await fixture.world.controller.createSandbox("web", {});
-      await fixture.crash();
-      assert.deepEqual(fixture.modelled(), []);
-      await fixture.manager.createContainer(withCommand("web"), { start: true });
-    },
-  );
+  containerTest("removes the orphaned sandbox of an interrupted create", async (fixture) => {
+    // Simulate a crash after the sandbox is created but before the container record is written.
+    await fixture.world.controller.createSandbox("web", {});
+    await fixture.crash();
+    assert.deepEqual(fixture.modelled(), []);
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
+  });
 
   containerTest("removes the endpoint of an interrupted connect", async (fixture) => {
     await fixture.world.controller.createNetwork("bridge", "back", {});
@@ -634,28 +610,28 @@ suite("after a crash, the daemon", () => {
     assert.deepEqual(endpointsOf(fixture, "web"), ["bridge"]);
   });
 
-  containerTest(
-    "finishes an interrupted disconnect whose endpoint had left but still existed",
-    async (fixture) => {
-      const back = await fixture.world.controller.createNetwork("bridge", "back", {});
-      await fixture.manager.createContainer(withCommand("web"), { start: true });
-      const { id } = fixture.record("web");
-      const endpoint = await fixture.manager.openSandboxes.get(id)?.connect(back);
-      await endpoint?.leave();
-      await fixture.crash();
-      const { controller } = fixture.world;
-      await controller.network("back").delete(); // it has no endpoint
-      await fixture.manager.removeContainer("web", { force: true });
-      await controller.idle();
-      assert.deepEqual(fixture.errors, []);
-    },
-  );
+  containerTest("deletes the endpoint left behind by an interrupted disconnect", async (fixture) => {
+    const back = await fixture.world.controller.createNetwork("bridge", "back", {});
+    await fixture.manager.createContainer(withCommand("web"), { start: true });
+    const { id } = fixture.record("web");
+    const endpoint = await fixture.manager.openSandboxes.get(id)?.connect(back);
+    await endpoint?.leave();
+    await fixture.crash();
+    const { controller } = fixture.world;
+    await controller.network("back").delete(); // no endpoints left
+    await fixture.manager.removeContainer("web", { force: true });
+    await controller.idle();
+    assert.deepEqual(fixture.errors, []);
+  });
 });
 
 const refusal = async (work: Promise<unknown>) =>
-  (await work.then(() => assert.fail("disconnect was not refused"), String)).replace(/^WeftError: /, "");
+  (await work.then(() => assert.fail("expected the call to be rejected"), String)).replace(
+    /^WeftError: /,
+    "",
+  );
 
-containerTest("a sandbox in network mode host stays on this network only", async ({ manager, registry }) => {
+containerTest("host network mode rejects connect and disconnect", async ({ manager, registry }) => {
   await manager.createContainer(withCommand("web", { NetworkMode: "host" }), { start: true });
   const before = registry.find("web");
   assert.equal(
@@ -678,7 +654,7 @@ containerTest("a sandbox in network mode host stays on this network only", async
 });
 
 containerTest(
-  "other sandboxes cannot be connected to the network host, nor shared namespaces to any network",
+  "rejects connecting to the host network, or connecting a container that shares a namespace",
   async (fixture) => {
     const { manager, registry } = fixture;
     await manager.createContainer(withCommand("web"), { start: true });
@@ -708,22 +684,19 @@ containerTest(
   },
 );
 
-containerTest(
-  "what an engine tells of its container shows in the list, and a new name is an event",
-  async (fixture) => {
-    const { manager } = fixture;
-    const { Id } = await manager.createContainer(request({ Name: "docker-1f" }), { start: false });
-    const engineBindings = [
-      { protocol: "tcp", port: 80, hostAddress: parseAddress("0.0.0.0"), hostPort: 8080 },
-    ] as const;
-    await manager.describe(Id, { name: "web", image: "nginx", labels: {}, engineBindings });
-    await manager.describe(Id, {});
-    const record = fixture.record("web");
-    const { Image, Ports } = summaryView(
-      { record, model: manager.openSandboxes.get(record.id), hasNamespace: true, networkName: String },
-      0,
-    );
-    assert.deepEqual([Image, Ports], ["nginx", "0.0.0.0:8080->80/tcp"]);
-    assert.match(fixture.events.join(), /^create docker-1f,rename web[^,]*$/);
-  },
-);
+containerTest("lists engine-reported container metadata and emits an event on rename", async (fixture) => {
+  const { manager } = fixture;
+  const { Id } = await manager.createContainer(request({ Name: "docker-1f" }), { start: false });
+  const engineBindings = [
+    { protocol: "tcp", port: 80, hostAddress: parseAddress("0.0.0.0"), hostPort: 8080 },
+  ] as const;
+  await manager.describe(Id, { name: "web", image: "nginx", labels: {}, engineBindings });
+  await manager.describe(Id, {});
+  const record = fixture.record("web");
+  const { Image, Ports } = summaryView(
+    { record, model: manager.openSandboxes.get(record.id), hasNamespace: true, networkName: String },
+    0,
+  );
+  assert.deepEqual([Image, Ports], ["nginx", "0.0.0.0:8080->80/tcp"]);
+  assert.match(fixture.events.join(), /^create docker-1f,rename web[^,]*$/);
+});

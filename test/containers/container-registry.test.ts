@@ -2,20 +2,17 @@ import assert from "node:assert/strict";
 import { ContainerRegistry } from "../../src/containers/container-registry.ts";
 import { containerTest, withCommand } from "./container-fixture.ts";
 
-containerTest(
-  "a record is read back with sizes of logs that only the daemon's configuration allows",
-  async (fixture) => {
-    await fixture.manager.createContainer(withCommand("web"), { start: false });
-    const record = fixture.record("web");
-    for (const LogConfig of [{ MaxSize: 1 }, { MaxSize: 999_999_999 * 2 ** 30 }]) {
-      await fixture.registry.put({ ...record, config: { ...record.config, LogConfig } });
-      const again = new ContainerRegistry(fixture.world.controller.own("containers"));
-      assert.deepEqual(again.find("web").config.LogConfig, LogConfig);
-    }
-  },
-);
+containerTest("loads records with log sizes that only the daemon config allows", async (fixture) => {
+  await fixture.manager.createContainer(withCommand("web"), { start: false });
+  const record = fixture.record("web");
+  for (const LogConfig of [{ MaxSize: 1 }, { MaxSize: 999_999_999 * 2 ** 30 }]) {
+    await fixture.registry.put({ ...record, config: { ...record.config, LogConfig } });
+    const again = new ContainerRegistry(fixture.world.controller.own("containers"));
+    assert.deepEqual(again.find("web").config.LogConfig, LogConfig);
+  }
+});
 
-containerTest("a damaged record of a container is refused", async (fixture) => {
+containerTest("rejects a corrupt container record", async (fixture) => {
   await fixture.manager.createContainer(withCommand("web"), { start: false });
   const record = fixture.record("web");
   const own = fixture.world.controller.own("damaged");

@@ -3,7 +3,7 @@ import { endCommands } from "../../src/containers/index.ts";
 import { containerTest, request, withCommand } from "./container-fixture.ts";
 
 containerTest(
-  "a shutdown signals all commands at once, and leaves their restart policies on",
+  "shutdown signals all containers concurrently without disabling their restart policies",
   async (kept) => {
     const start = { start: true };
     await kept.manager.createContainer(withCommand("deaf", { StopSignal: "SIGQUIT" }), start);

@@ -9,7 +9,7 @@ import type {
   ProcessIdentity,
 } from "../../src/runtime/index.ts";
 
-/** A command that runs until a test, or a call of weft, ends it. */
+/** A fake container process that runs until the test or weft stops it. */
 export class FakeCommand implements Container {
   readonly id: Id;
   readonly process: ProcessIdentity;
@@ -19,7 +19,7 @@ export class FakeCommand implements Container {
   readonly #begin: () => void;
   #end: (status: number | null) => void = () => {};
   isOver = false;
-  /** The command ignores every signal but SIGKILL, which nothing sends by itself. */
+  /** Ignore every signal except SIGKILL. The fake never escalates to SIGKILL automatically. */
   isDeaf = false;
 
   constructor(id: Id, pid: number, netnsPath: string, begin: () => void) {
@@ -57,14 +57,14 @@ export class FakeCommand implements Container {
   }
 }
 
-/** Commands without processes. Like real ones, they outlive the daemon. */
+/** A fake container runtime. Like real containers, the fakes outlive the daemon. */
 export class FakeCommands implements CommandRunner {
-  /** The created commands that have not ended, by pid. */
+  /** Containers that have been created and have not exited, by PID. */
   readonly running = new Map<number, FakeCommand>();
   readonly removed: string[] = [];
-  /** The error of the next `create`. */
+  /** Error to throw from the next `create`. */
   refuse: Error | undefined;
-  /** The error of the next start, which happens after the command was recorded. */
+  /** Error to throw from the next start, which happens after the container is recorded. */
   refuseLate: Error | undefined;
   #lastPid = 100;
 
@@ -85,7 +85,7 @@ export class FakeCommands implements CommandRunner {
     return command;
   }
 
-  /** Returns the only running command. */
+  /** Returns the single running container. Throws unless there is exactly one. */
   only(): FakeCommand {
     const [command, ...others] = this.running.values();
     if (command === undefined || others.length > 0) throw new Error(`${this.running.size} commands run`);

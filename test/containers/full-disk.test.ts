@@ -13,7 +13,7 @@ const turns = async () => {
   for (let i = 0; i < 20; i++) await new Promise(setImmediate);
 };
 
-/** A disk that is full while a test says so. */
+/** Defines a container test with a disk that the test can fill and free. */
 function fullDiskTest(
   name: string,
   use: (fixture: ContainerFixture, disk: { fill(): void; makeRoom(): void }) => Promise<void>,
@@ -25,7 +25,7 @@ function fullDiskTest(
 
 suite("while the disk is full", () => {
   fullDiskTest(
-    "the end of a command counts at once and is written when there is room",
+    "reports an exit immediately and persists it once there is disk space",
     async (fixture, disk) => {
       await fixture.manager.createContainer(withCommand("job", { Ports: ["8080:80"] }), { start: true });
       const status = fixture.manager.wait("job", forever);
@@ -43,7 +43,7 @@ suite("while the disk is full", () => {
       }
       const pauses = fixture.clock.sleeps.slice(before);
       assert.deepEqual(pauses, [200, 400, 800, 1600, 3200, 6400, 10_000, 10_000, 10_000]);
-      assert.equal(fixture.errors.length, 1); // for all attempts together
+      assert.equal(fixture.errors.length, 1); // logged once, not per retry
       assert.deepEqual(fixture.modelled(), ["job"]);
       disk.makeRoom();
       fixture.clock.wakeAll();
@@ -54,7 +54,7 @@ suite("while the disk is full", () => {
     },
   );
 
-  fullDiskTest("a sandbox with AutoRemove disappears and does not come back", async (fixture, disk) => {
+  fullDiskTest("an AutoRemove container is removed and stays removed", async (fixture, disk) => {
     await fixture.manager.createContainer(withCommand("once", { AutoRemove: true }), {
       start: true,
     });
@@ -96,7 +96,7 @@ suite("while the disk is full", () => {
     assert.equal(fixture.commands.running.size, 1);
   });
 
-  fullDiskTest("a stop counts, and the closing daemon writes it at last", async (fixture, disk) => {
+  fullDiskTest("stop takes effect and is persisted at daemon shutdown", async (fixture, disk) => {
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
@@ -104,12 +104,12 @@ suite("while the disk is full", () => {
     await fixture.manager.stopContainer("web", { timeout: 1 });
     assert.equal(statusOf(fixture.record("web")), "exited");
     disk.makeRoom();
-    await fixture.crash(); // it closes first
+    await fixture.crash(); // closes first
     assert.equal(statusOf(fixture.record("web")), "exited");
     assert.deepEqual(fixture.modelled(), []);
   });
 
-  fullDiskTest("a kill that prevents restarts counts", async (fixture, disk) => {
+  fullDiskTest("SIGKILL still prevents restarts", async (fixture, disk) => {
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
@@ -118,7 +118,7 @@ suite("while the disk is full", () => {
     await until(() => statusOf(fixture.record("web")) === "exited");
   });
 
-  fullDiskTest("a start fails, and works when there is room", async (fixture, disk) => {
+  fullDiskTest("start fails until disk space is freed", async (fixture, disk) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     disk.fill();
     await assert.rejects(fixture.manager.restartContainer("web", { timeout: 1 }), { code: "STORE" });

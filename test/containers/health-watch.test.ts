@@ -9,7 +9,7 @@ import type { Container } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 
-test("a container's health follows its check both ways, until the container ends", async (t) => {
+test("tracks healthy and unhealthy transitions until the container exits", async (t) => {
   const sick = join(temporaryFolder(t), "sick");
   const id = newId(systemRandom);
   const program = join(temporaryFolder(t), "runtime");
@@ -17,11 +17,11 @@ test("a container's health follows its check both ways, until the container ends
   const watch = new HealthWatch({ exec: () => ({ program, args: [], id, process: {} }) }, systemClock);
   t.after(() => watch.close());
   let end = () => {};
-  const run = { process, exited: new Promise<void>((resolve) => (end = resolve)) } as unknown as Container; // the watch uses nothing else
+  const run = { process, exited: new Promise<void>((resolve) => (end = resolve)) } as unknown as Container; // only these fields are used
   const withCheck = (Args: readonly string[]) =>
-    ({ id, config: { Health: { Args, Interval: 0.01, Retries: 1 } } }) as ContainerRecord; // nor of the record
+    ({ id, config: { Health: { Args, Interval: 0.01, Retries: 1 } } }) as ContainerRecord; // partial record
   const is = (status: string | undefined) =>
-    until(`it is ${status}`, () => watch.statusOf(id)?.Status === status);
+    until(`the health status is ${status}`, () => watch.statusOf(id)?.Status === status);
 
   watch.watch(withCheck([]), run);
   assert.equal(watch.statusOf(id), undefined);

@@ -5,7 +5,10 @@ import { type Checked, Health, wholeCheck } from "../../src/containers/health.ts
 
 const { signal } = new AbortController();
 
-/** Returns a check whose program exits with `statuses`, and then always with 9. Pauses take no time, and no check is too slow. */
+/**
+ * Builds a health check that exits with each of `statuses` in order, then always with 9. Sleeps return
+ * immediately and checks never time out.
+ */
 function healthOf(statuses: number[], fields: Partial<HealthCheck>, output: readonly string[] = []) {
   const check = wholeCheck({ Args: ["check"], Timeout: 77, ...fields }) ?? assert.fail();
   let time = 0;
@@ -21,7 +24,7 @@ function healthOf(statuses: number[], fields: Partial<HealthCheck>, output: read
   return { clock, health: new Health({ exec }, check, clock) };
 }
 
-test("startup checks back off, unless a start interval applies", async () => {
+test("startup health checks back off unless a start interval applies", async () => {
   for (const [fields, failures, elapsedMs] of [
     [{}, 3, 500 + 750 + 1125],
     [{}, 8, 10_390.625 + 2 * 5000],
@@ -34,7 +37,7 @@ test("startup checks back off, unless a start interval applies", async () => {
   }
 });
 
-test("the next check waits for the cleanup of one that timed out", async () => {
+test("waits for a timed-out health check to be cleaned up before running the next", async () => {
   const events: string[] = [];
   const exec: Checked["exec"] = async (_args, timeout) => {
     events.push("start");
@@ -48,18 +51,18 @@ test("the next check waits for the cleanup of one that timed out", async () => {
   assert.deepEqual(events, ["start", "cleaned up", "start", "cleaned up"]);
 });
 
-test("a task has its start period and all retries to become healthy", async () => {
+test("a task gets its start period plus all retries to become healthy", async () => {
   const { health, clock } = healthOf([], { StartPeriod: 10, Interval: 2, Retries: 3 });
   assert.match((await health.untilHealthy(signal)) ?? "", /code 9/);
   assert.equal(Math.floor(clock.now() / 1000), 16);
 });
 
-test("only failures in a row make a task unhealthy", async () => {
+test("only consecutive failures make a task unhealthy", async () => {
   const { health } = healthOf([1, 2, 0, 3, 4, 5], { Retries: 3 });
   assert.match(await health.untilUnhealthy(signal), /code 5/);
 });
 
-test("a failure includes the end of the last check's output as one printable line", async () => {
+test("a health check failure includes the tail of the output as one printable line", async () => {
   for (const [output, detail] of [
     [["\n"], ""],
     [["\x1b[31mno\x1b[0m\r\n", "\u202edata", "base\0\n"], ": no database"],

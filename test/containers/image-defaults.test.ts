@@ -6,7 +6,7 @@ import { imageWarnings, withImage } from "../../src/containers/image-defaults.ts
 import { hostArchitecture, type Id } from "../../src/core/index.ts";
 import { ImageConfiguration, type ImageRecord } from "../../src/images/image-record.ts";
 
-const id = "0".repeat(64) as Id; // hexadecimal digits
+const id = "0".repeat(64) as Id; // hex digits
 const imageWith = (given: object): ImageRecord => {
   const { config } = ImageConfiguration.parse({ rootfs: {}, config: given });
   return { id, names: [], created: 0, size: 0, architecture: hostArchitecture, config, layers: [] };
@@ -51,7 +51,7 @@ const cases: readonly (readonly [request: ContainerCreateInput, field: string, v
   [{ Health: { Args: [] } }, "Health.Args", []],
 ];
 
-test("the image gives what a request leaves out", () => {
+test("fills in unset request fields from the image config", () => {
   for (const [request, field, value] of cases) {
     const whole = withImage(ContainerCreate.parse({ Command: {}, ...request }), image);
     const found = field.split(".").reduce((part, key) => part[key], JSON.parse(JSON.stringify(whole)));
@@ -59,7 +59,7 @@ test("the image gives what a request leaves out", () => {
   }
 });
 
-test("an image without a command needs one, and one for another processor gets a warning", () => {
+test("requires a command if the image has none, and warns about an architecture mismatch", () => {
   assert.throws(
     () => withImage(ContainerCreate.parse({ Command: { Image: "bare" } }), imageWith({})),
     /image bare has no command/,
@@ -68,7 +68,7 @@ test("an image without a command needs one, and one for another processor gets a
   assert.match(imageWarnings({ ...image, architecture: "s390x" }).join(), /is for s390x, but this host is/);
 });
 
-test("mounts and devices that cannot be are refused", () => {
+test("rejects invalid mounts and devices", () => {
   const refusals: readonly (readonly [NonNullable<ContainerCreateInput["Command"]>, RegExp])[] = [
     [{ Image: "box", Rootfs: "/" }, /both an image and a rootfs/],
     [

@@ -6,7 +6,7 @@ import type { EndpointRecord } from "../../src/cnm/index.ts";
 import { deafness, listenersIn } from "../../src/containers/index.ts";
 import { parseAddress } from "../../src/core/index.ts";
 
-/** Reads `tcp 0.0.0.0 80`. A `!` marks a socket for IPv6 only. */
+/** Checks ports against listeners like `tcp 0.0.0.0 80`. A trailing `!` means IPv6-only. */
 function check(ports: string, listeners: readonly string[], addresses = ["fd00::2/64", "10.0.0.2/24"]) {
   const record = () =>
     ({ addresses: addresses.map((address) => ({ address })) }) as unknown as EndpointRecord; // only these are read
@@ -41,31 +41,31 @@ for (const [ports, listeners, expected] of [
   ["53/udp", ["udp 127.0.0.1 53"], "listens on 127.0.0.1:53 only (UDP)"],
   ["9/sctp", [], "; ready"],
 ] as const)
-  test(`the published ports ${ports} with the listeners ${listeners}`, () =>
+  test(`checks published ports ${ports} against listeners ${listeners}`, () =>
     assert.equal(check(ports, listeners), expected));
 
-test("a socket for IPv6 only is of no use on a network without IPv6", () => {
+test("flags an IPv6-only listener on an IPv4-only network", () => {
   assert.equal(check("80", ["tcp :: 80 !"], ["10.0.0.2/24"]), "listens on [::]:80 only, not for IPv4");
 });
 
-test("a container without an address of its own is not judged", () => {
+test("skips the listener check for a container with no IP address", () => {
   assert.equal(check("80", [], []), "; ready");
 });
 
-test("the kernel lists a real listener, and none for a process that has ended", async () => {
+test("lists a real listening socket, and none for an exited process", async () => {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const listeners = listenersIn("/proc/self/ns/net")("tcp", []);
-  const { port } = server.address() as { port: number }; // it is no Unix socket
+  const { port } = server.address() as { port: number }; // not a Unix socket
   server.close();
   assert.equal(listeners?.find((one) => one.port === port)?.address, "127.0.0.1");
   assert.deepEqual(listenersIn("/proc/4194304/ns/net")("tcp", []), []);
 });
 
-test("of very many listeners, only some are read, and surely those on the published ports", async () => {
+test("caps the number of listeners read but always includes the published ports", async () => {
   const servers = Array.from({ length: 900 }, () => createServer().listen(0, "127.0.0.1"));
   await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => (server.address() as { port: number }).port); // no Unix sockets
+  const ports = servers.map((server) => (server.address() as { port: number }).port); // TCP only
   const list = (count: number) => listenersIn("/proc/self/ns/net")("tcp", ports.slice(0, count));
   const [some = [], tooMany] = [list(8), list(9)];
   for (const server of servers) server.close();

@@ -8,4 +8,5 @@ for (const [options, addresses] of [
   [{ ExtraHosts: ["a:10.0.0.5", "b=10.0.0.6", "c:host-gateway", "d", ""] }, ["10.0.0.5", "10.0.0.6"]],
   [{ ExtraHosts: ["a:fd00::5", "b=[fd00::6]", "c:[fd00::7]"] }, ["fd00::5", "fd00::6", "fd00::7"]],
 ] as const)
-  test(`the machines in ${JSON.stringify(options)}`, () => assert.deepEqual(machinesIn(options), addresses));
+  test(`extracts IP addresses from ${JSON.stringify(options)}`, () =>
+    assert.deepEqual(machinesIn(options), addresses));

@@ -29,7 +29,7 @@ async function createNetworks({ world }: ContainerFixture): Promise<void> {
   });
 }
 
-/** Creates a sandbox on these networks and returns the warnings, the ports in a list, and the doctor's findings. */
+/** Creates a container on `networks`. Returns its warnings, listed ports and doctor finding count. */
 async function publish(fixture: ContainerFixture, networks: string, facts: Partial<ContainerCreateInput>) {
   const { manager, world } = fixture;
   const Networks = networks.split(" ").map((Network) => ({ Network }));
@@ -50,7 +50,7 @@ async function publish(fixture: ContainerFixture, networks: string, facts: Parti
 }
 
 suite("published ports", () => {
-  containerTest("that no network can publish cause a warning", async (fixture) => {
+  containerTest("warns when no attached network can publish ports", async (fixture) => {
     await createNetworks(fixture);
     const discarded = "Published ports are discarded when using";
     const lan = "the macvlan network lan, where the sandbox's own address is open";
@@ -70,10 +70,10 @@ suite("published ports", () => {
     const both = await publish(fixture, "inside bridge", { Ports: ["8080:80"] });
     assert.deepEqual(both, { Warnings: [], Ports: "0.0.0.0:8080->80/tcp, [::]:8080->80/tcp", findings: 0 });
     const byLan = await publish(fixture, "lan routed", { Ports: ["8080:80"] });
-    assert.deepEqual(byLan, { Warnings: [], Ports: "", findings: 1 }, "the default route is by lan");
+    assert.deepEqual(byLan, { Warnings: [], Ports: "", findings: 1 }, "the default route is via lan");
   });
 
-  containerTest("of routed networks are listed with the sandbox's address", async (fixture) => {
+  containerTest("lists ports on routed networks with the container's address", async (fixture) => {
     await createNetworks(fixture);
     const listed: readonly (readonly [network: string, ports: readonly string[], text: string])[] = [
       ["routed", ["8080:80", "8081:80", "53/udp"], "10.1.0.2:80->80/tcp, 10.1.0.2:53->53/udp"],

@@ -18,31 +18,31 @@ const policy = (Name: RestartPolicy["Name"], MaximumRetryCount = 0): RestartPoli
 suite("restartDelay", () => {
   const table: readonly (readonly [why: string, RestartPolicy, Partial<EndedRun>, number | undefined])[] = [
     ["no restart by default", policy("no"), {}, undefined],
-    ["policy always: also after success", policy("always"), { code: 0 }, 100],
-    ["policy always: also if the exit code is unknown", policy("always"), { code: undefined }, 100],
-    ["policy on-failure: after a failure", policy("on-failure"), { code: 3 }, 100],
-    ["policy on-failure: not after success", policy("on-failure"), { code: 0 }, undefined],
+    ["policy always: restarts after a clean exit", policy("always"), { code: 0 }, 100],
+    ["policy always: restarts even if the exit code is unknown", policy("always"), { code: undefined }, 100],
+    ["policy on-failure: restarts after a failure", policy("on-failure"), { code: 3 }, 100],
+    ["policy on-failure: no restart after a clean exit", policy("on-failure"), { code: 0 }, undefined],
     [
-      "policy on-failure: not if the exit code is unknown",
+      "policy on-failure: no restart if the exit code is unknown",
       policy("on-failure"),
       { code: undefined },
       undefined,
     ],
     [
-      "policy on-failure: the last allowed restart",
+      "policy on-failure: restarts up to the retry limit",
       policy("on-failure", 2),
       { restarts: 1, lastDelayMs: 100 },
       200,
     ],
     [
-      "policy on-failure: not more often than allowed",
+      "policy on-failure: gives up at the retry limit",
       policy("on-failure", 2),
       { restarts: 2, lastDelayMs: 200 },
       undefined,
     ],
-    ["twice the last delay", policy("always"), { lastDelayMs: 800 }, 1600],
-    ["at most a minute", policy("always"), { lastDelayMs: 60_000 }, 60_000],
-    ["the shortest delay after a long run", policy("always"), { lastDelayMs: 60_000, ranMs: 10_000 }, 100],
+    ["doubles the previous delay", policy("always"), { lastDelayMs: 800 }, 1600],
+    ["caps the delay at one minute", policy("always"), { lastDelayMs: 60_000 }, 60_000],
+    ["resets the delay after a long run", policy("always"), { lastDelayMs: 60_000, ranMs: 10_000 }, 100],
   ];
   for (const [why, wanted, facts, delay] of table)
     test(why, () => assert.equal(restartDelay(wanted, run(facts)), delay));

@@ -21,7 +21,7 @@ import {
 } from "../../src/core/index.ts";
 
 const address4 = fc.uint8Array({ minLength: 4, maxLength: 4 }).map(addressFromBytes);
-/** Many zero bytes, so that runs of zeros of every length come. */
+/** Biased toward zero bytes, to generate zero runs of every length. */
 const address6 = fc
   .array(fc.oneof({ weight: 3, arbitrary: fc.constant(0) }, fc.integer({ min: 0, max: 255 })), {
     minLength: 16,
@@ -32,14 +32,14 @@ const address = fc.oneof(address4, address6);
 
 const isRefused = (error: unknown) => isWeftError(error, "INVALID_ADDRESS");
 
-test("IPv6 addresses are written as RFC 5952 requires", () => {
+test("formats IPv6 addresses per RFC 5952", () => {
   const table: readonly (readonly [string, string])[] = [
     ["2001:0db8::0001", "2001:db8::1"], // no leading zeros
-    ["2001:DB8::ABCD", "2001:db8::abcd"], // lower case
+    ["2001:DB8::ABCD", "2001:db8::abcd"], // lowercase
     ["2001:db8:0:0:0:0:2:1", "2001:db8::2:1"], // the whole run of zeros
-    ["2001:db8::1:1:1:1:1", "2001:db8:0:1:1:1:1:1"], // not for one group alone
+    ["2001:db8::1:1:1:1:1", "2001:db8:0:1:1:1:1:1"], // no :: for one group
     ["2001:0:0:1:0:0:0:1", "2001:0:0:1::1"], // the longest run
-    ["2001:db8:0:0:1:0:0:1", "2001:db8::1:0:0:1"], // the first of two
+    ["2001:db8:0:0:1:0:0:1", "2001:db8::1:0:0:1"], // first run on ties
     ["0:0:0:0:0:0:0:0", "::"],
     ["0:0:0:0:0:0:0:1", "::1"],
     ["1:0:0:0:0:0:0:0", "1::"],
@@ -52,7 +52,7 @@ test("IPv6 addresses are written as RFC 5952 requires", () => {
   for (const [text, canonical] of table) assert.equal(parseAddress(text), canonical, text);
 });
 
-test("parseAddress() refuses other text, and the message contains it", () => {
+test("parseAddress() rejects invalid input and quotes it in the error", () => {
   const table = [
     "",
     " ",
@@ -89,14 +89,14 @@ test("parseAddress() refuses other text, and the message contains it", () => {
   }
 });
 
-test("parseIpv4() and parseIpv6() refuse the other family", () => {
+test("parseIpv4() and parseIpv6() reject the other address family", () => {
   assert.equal(parseIpv4("10.0.0.1"), "10.0.0.1");
   assert.equal(parseIpv6("FD00::1"), "fd00::1");
   assert.throws(() => parseIpv4("fd00::1"), isRefused);
   assert.throws(() => parseIpv6("10.0.0.1"), isRefused);
 });
 
-test("an address stays the same when converted to text, bytes or an integer and back", () => {
+test("addresses round-trip through strings, bytes and integers", () => {
   fc.assert(
     fc.property(address, (one) => {
       assert.equal(parseAddress(one), one);
@@ -106,7 +106,7 @@ test("an address stays the same when converted to text, bytes or an integer and 
   );
 });
 
-test("parseAddress() accepts the same text as Node's net.isIP()", () => {
+test("parseAddress() accepts the same strings as Node's net.isIP()", () => {
   const part = fc.constantFrom(
     "0",
     "1",
@@ -142,16 +142,16 @@ test("parseAddress() accepts the same text as Node's net.isIP()", () => {
   );
 });
 
-test("no text of the same address is shorter", () => {
+test("IPv6 formatting matches the WHATWG URL serializer", () => {
   fc.assert(
     fc.property(address6, (one) => {
-      const url = new URL(`http://[${one}]/`).hostname.slice(1, -1); // WHATWG wants the same but for embedded IPv4
+      const url = new URL(`http://[${one}]/`).hostname.slice(1, -1); // WHATWG differs only for embedded IPv4
       if (!one.includes(".")) assert.equal(one, url);
     }),
   );
 });
 
-test("addToAddress() refuses sums outside the address family", () => {
+test("addToAddress() rejects overflow and underflow", () => {
   assert.equal(addToAddress(parseAddress("10.0.0.255"), 1), "10.0.1.0");
   assert.equal(addToAddress(parseAddress("fd00::"), -1n), "fcff:ffff:ffff:ffff:ffff:ffff:ffff:ffff");
   assert.throws(() => addToAddress(parseAddress("255.255.255.255"), 1), isRefused);
@@ -171,7 +171,7 @@ test("addresses are ordered by family and then by value", () => {
   );
 });
 
-test("link-local and loopback addresses are recognised", () => {
+test("recognizes link-local and loopback addresses", () => {
   const kinds = (text: string) => {
     const one: IpAddress = parseAddress(text);
     return [isLinkLocal(one), isLoopback(one)];
@@ -190,7 +190,7 @@ test("link-local and loopback addresses are recognised", () => {
   for (const [text, expected] of table) assert.deepEqual(kinds(text), expected, text);
 });
 
-test("reverse names are those of RFC 1035 and RFC 3596", () => {
+test("reverse DNS names follow RFC 1035 and RFC 3596", () => {
   assert.equal(reverseName(parseAddress("192.0.2.5")), "5.2.0.192.in-addr.arpa");
   assert.equal(
     reverseName(parseAddress("2001:db8::567:89ab")),

@@ -9,7 +9,7 @@ import { until } from "../e2e/until.ts";
 
 const hasDebugger = ({ netns }: TestDaemon) => netns.exec("ss", "-Hltn", "sport = :9229") !== "";
 
-test("SIGUSR1 neither ends the daemon nor opens a debugger, as it does in another program", () =>
+test("SIGUSR1 neither kills the daemon nor opens the Node.js debugger", () =>
   withDaemon(async (daemon) => {
     process.kill(daemon.pid, "SIGUSR1");
     await daemon.ok("network", "create", "after");
@@ -17,19 +17,19 @@ test("SIGUSR1 neither ends the daemon nor opens a debugger, as it does in anothe
 
     const program = 'process.kill(process.pid, "SIGUSR1"); setInterval(() => {}, 1000)';
     const other = daemon.netns.start(process.execPath, ["--eval", program], { stdio: "ignore" });
-    await until("the other program has a debugger", () => hasDebugger(daemon));
+    await until("a plain Node.js process opens its debugger", () => hasDebugger(daemon));
     other.kill("SIGKILL");
     await once(other, "exit");
   }));
 
-test("the daemon closes a debugger that SIGUSR1 has opened before the daemon's first line", () =>
+test("the daemon closes a debugger that SIGUSR1 opened before its code started running", () =>
   withDaemon(
     async (daemon) => {
       const early = join(daemon.folder, "early.cjs");
       writeFileSync(early, 'process.kill(process.pid, "SIGUSR1"); while (!require("inspector").url());');
       const args = ["--require", early, weftProgram, "daemon", ...daemon.folders];
       const child = daemon.netns.start(process.execPath, args, { cwd: "/", stdio: "ignore" });
-      await until("the daemon has its socket", () => existsSync(daemon.socketPath));
+      await until("the daemon socket exists", () => existsSync(daemon.socketPath));
       await until("the debugger is closed", () => !hasDebugger(daemon));
       child.kill("SIGTERM");
       assert.deepEqual(await once(child, "exit"), [0, null]);

@@ -4,7 +4,7 @@ import path from "node:path";
 import { test } from "node:test";
 import { errorCatalogue } from "../../src/core/index.ts";
 
-/** The compiled sources beside the compiled tests. */
+/** The compiled sources, next to the compiled tests. */
 const sources = path.join(import.meta.dirname, "../../src");
 const isSource = (name: string) => /\.[jt]s$/.test(name) && !name.endsWith(".d.ts");
 
@@ -14,7 +14,7 @@ function textOfSources(): string {
   return texts.map((name) => readFileSync(path.join(sources, name), "utf8")).join("\n");
 }
 
-test("the catalogue contains exactly the codes that the source throws", () => {
+test("the error catalog lists exactly the codes used in the source", () => {
   const text = textOfSources();
   const codes = Object.keys(errorCatalogue);
   assert.deepEqual(
@@ -29,7 +29,7 @@ test("the catalogue contains exactly the codes that the source throws", () => {
   );
 });
 
-test("every meaning is a sentence, and no two codes have the same one", () => {
+test("every error code has a unique, full-sentence description", () => {
   const meanings = Object.values(errorCatalogue).map(({ meaning }) => meaning);
   assert.equal(new Set(meanings).size, meanings.length);
   for (const meaning of meanings) assert.match(meaning, /^[A-Za-z].*\.$/);

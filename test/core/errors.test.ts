@@ -6,7 +6,7 @@ const failing = (message: string) => () => {
   throw new Error(message);
 };
 
-test("an error has the kind that the catalogue gives its code", () => {
+test("an error's kind comes from its code's catalog entry", () => {
   const cause = new Error("why");
   const error = new WeftError("ADDRESS_IN_USE", "10.0.0.1 is taken", {
     cause,
@@ -24,7 +24,7 @@ test("an error has the kind that the catalogue gives its code", () => {
   );
 });
 
-test("runAll() runs every step and throws all errors", async () => {
+test("runAll() runs every step and aggregates the errors", async () => {
   const ran: number[] = [];
   const step = (n: number) => async () => {
     ran.push(n);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Events } from "../../src/core/index.ts";
 
-test("listeners are called in order of subscription, until they unsubscribe", () => {
+test("calls listeners in subscription order until they unsubscribe", () => {
   const events = new Events<number>();
   const heard: string[] = [];
   const stop = events.subscribe((event) => heard.push(`a${event}`));
@@ -14,7 +14,7 @@ test("listeners are called in order of subscription, until they unsubscribe", ()
   assert.deepEqual(heard, ["a1", "b1", "b2"]);
 });
 
-test("subscribing the same function twice makes two subscriptions", () => {
+test("subscribing the same function twice creates two subscriptions", () => {
   const events = new Events<number>();
   let count = 0;
   const listener = () => count++;

@@ -13,7 +13,7 @@ import {
 
 const id = fc.uint8Array({ minLength: 32, maxLength: 32 }).map((bytes) => newId({ bytes: () => bytes }));
 
-test("an id is 64 lower-case hexadecimal digits", () => {
+test("an ID is 64 lowercase hex digits", () => {
   const one = newId(systemRandom);
   assert.ok(isId(one));
   assert.equal(shortId(one), one.slice(0, 12));
@@ -21,7 +21,7 @@ test("an id is 64 lower-case hexadecimal digits", () => {
     assert.ok(!isId(text), text);
 });
 
-test("a prefix finds the only id that begins with it", () => {
+test("findByPrefix() resolves a unique prefix and rejects an ambiguous one", () => {
   const idOf = (hex: string) => newId({ bytes: () => Buffer.from(hex, "hex") });
   const a = idOf("a".repeat(64));
   const ab = idOf(`ab${"0".repeat(62)}`);
@@ -34,7 +34,7 @@ test("a prefix finds the only id that begins with it", () => {
   );
 });
 
-test("findByPrefix() finds each id by every unambiguous prefix", () => {
+test("findByPrefix() finds an ID by any unambiguous prefix", () => {
   fc.assert(
     fc.property(
       fc.uniqueArray(id, { minLength: 1, maxLength: 20 }),

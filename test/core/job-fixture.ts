@@ -1,6 +1,6 @@
 import { type Clock, Jobs, messageOf, systemClock, systemRandom } from "../../src/core/index.ts";
 
-/** Returns a runner of jobs that adds a line to `log` for each thing that it logs. */
+/** Returns a job runner that appends its log messages to `log`. */
 export function testJobs(
   clock: Pick<Clock, "sleep"> = systemClock,
   log: string[] = [],

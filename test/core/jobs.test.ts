@@ -4,7 +4,7 @@ import { DaemonLife } from "../cluster/node/daemon-life.ts";
 import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
 import { testJobs } from "./job-fixture.ts";
 
-/** A job in virtual time. `chance` is each random byte. */
+/** Sets up a job on a virtual clock. Every random byte is `chance`. */
 function scene(chance = 0) {
   const time = new VirtualTime();
   const log: string[] = [];
@@ -20,7 +20,7 @@ function scene(chance = 0) {
   return { time, log, stop, runner, jobs, job: jobs.add("keys"), runs, state, work };
 }
 
-test("a job repeats at its pace until its group ends", async () => {
+test("a job repeats at its interval until its group is stopped", async () => {
   const { time, job, runs, work, stop } = scene();
   const ended = job.repeat({ pauseMs: 100 }, work);
   await time.run(250);
@@ -36,7 +36,7 @@ for (const [pace, chance, expected] of [
   [{ pauseMs: 2000, longestPauseMs: 3000 }, 0, [0, 2000, 5000, 8000, 11_000]],
   [{ pauseMs: 5000 }, 0, [0, 5000, 10_000]],
 ] as const)
-  test(`a job that fails backs off: ${JSON.stringify(pace)}, with the random byte ${chance}`, async () => {
+  test(`a failing job backs off: ${JSON.stringify(pace)}, random byte ${chance}`, async () => {
     const { time, job, runs, work, state } = scene(chance);
     state.reason = "no quorum";
     void job.repeat(pace, work);
@@ -44,7 +44,7 @@ for (const [pace, chance, expected] of [
     assert.deepEqual(runs, expected);
   });
 
-test("a success ends the back-off, and ends a retry", async () => {
+test("a successful run stops retrying and resets the backoff", async () => {
   const { time, job, runs, work, state } = scene();
   state.reason = "no quorum";
   const ended = job.retry({ pauseMs: 100 }, work);
@@ -58,7 +58,7 @@ test("a success ends the back-off, and ends a retry", async () => {
   assert.deepEqual(runs, [0, 100, 300, 700, 1400, 1500]);
 });
 
-test("each reason is logged once, and so is the recovery", async () => {
+test("logs each distinct failure and the recovery only once", async () => {
   const { job, log, work, state } = scene();
   await job.attempt(work);
   for (const reason of ["a", "a", "b", "b"]) {
@@ -75,7 +75,7 @@ test("each reason is logged once, and so is the recovery", async () => {
   ]);
 });
 
-test("the runner lists a job from its failure until its success, or until the end of its group", async () => {
+test("lists a job as failing until it succeeds or its group is stopped", async () => {
   const { runner, job, stop, log } = scene();
   const error = new Error("no quorum");
   job.fail(error);
@@ -95,7 +95,7 @@ test("the runner lists a job from its failure until its success, or until the en
   assert.ok(!log.join().includes("aborted"));
 });
 
-test("a failure is no news while its cause fails", () => {
+test("suppresses a job's failure while the job it depends on is failing", () => {
   const { runner, jobs, job: cause, log } = scene();
   const job = jobs.add("heartbeats", { cause });
   const names = () => runner.failing().map(({ name }) => name);
@@ -107,7 +107,7 @@ test("a failure is no news while its cause fails", () => {
   assert.deepEqual([names(), log.at(-1)], [["heartbeats"], "heartbeats: failed: trying again: b"]);
 });
 
-test("wake() ends a pause, and calls during a run share one further run", async () => {
+test("wake() interrupts the sleep, and calls during a run coalesce into one rerun", async () => {
   const { time, job, runs, work } = scene();
   void job.repeat({ pauseMs: 1000 }, () => {
     work();
@@ -119,7 +119,7 @@ test("wake() ends a pause, and calls during a run share one further run", async 
   assert.deepEqual(runs, [0, 10, 10, 1010]);
 });
 
-test("runAgainIn() shortens only the next pause", async () => {
+test("runAgainIn() shortens only the next delay", async () => {
   const { time, job, runs, work } = scene();
   const limits = [30, 5000];
   void job.repeat({ pauseMs: 1000 }, () => {

@@ -8,7 +8,7 @@ function depthOf(value: unknown): number {
   return 1 + Math.max(0, ...Object.values(value).map(depthOf));
 }
 
-test("JSON is refused exactly if it has more than 32 levels, whatever its strings contain", () => {
+test("limits JSON nesting to 32 levels, ignoring brackets inside strings", () => {
   const text = fc.string({ unit: fc.constantFrom(...'"\\[]{}a') });
   const level = fc.constantFrom(
     (inner: unknown, word: string): unknown => [word, [], inner, {}],

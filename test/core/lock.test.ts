@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { ConcurrencyLimit, KeyedBatches, KeyedLock } from "../../src/core/index.ts";
 
-test("tasks of one key run in order, tasks of different keys at the same time", async () => {
+test("serializes tasks with the same key and runs different keys concurrently", async () => {
   const lock = new KeyedLock();
   const log: string[] = [];
   let open: () => void = () => {};
@@ -21,7 +21,7 @@ test("tasks of one key run in order, tasks of different keys at the same time", 
   assert.deepEqual(log, ["b1", "a1", "a2"]);
 });
 
-test("a failed task rejects its own promise, and the next task runs", async () => {
+test("a failed task rejects without blocking the next task", async () => {
   const lock = new KeyedLock();
   const failing = lock.run("a", async () => {
     throw new Error("first");
@@ -31,7 +31,7 @@ test("a failed task rejects its own promise, and the next task runs", async () =
   assert.equal(await next, "second");
 });
 
-test("two tasks of one key never overlap", async () => {
+test("tasks with the same key never overlap", async () => {
   const task = fc.record({ key: fc.constantFrom("a", "b"), turns: fc.nat(4), fails: fc.boolean() });
   await fc.assert(
     fc.asyncProperty(fc.array(task, { maxLength: 12 }), async (tasks) => {
@@ -55,7 +55,7 @@ test("two tasks of one key never overlap", async () => {
   );
 });
 
-test("a concurrency limit runs the other tasks in order as soon as there is room, even after a failure", async () => {
+test("ConcurrencyLimit starts queued tasks in order as slots free up, even after a failure", async () => {
   const limit = new ConcurrencyLimit(2);
   const started: number[] = [];
   const ends: (() => void)[] = [];
@@ -81,7 +81,7 @@ test("a concurrency limit runs the other tasks in order as soon as there is room
   await Promise.all(tasks.slice(1));
 });
 
-test("the items that come during a batch share the next one, also after a failure", async () => {
+test("items added during a batch go into the next batch, even after a failure", async () => {
   const batches = new KeyedBatches<number>();
   const log: string[] = [];
   const add = (key: string, item: number) =>

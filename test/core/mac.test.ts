@@ -13,12 +13,12 @@ import {
   randomMac,
 } from "../../src/core/index.ts";
 
-test("a MAC address is read with colons or hyphens, and written in lower case with colons", () => {
+test("parseMac() accepts colons or hyphens and normalizes to lowercase with colons", () => {
   assert.equal(parseMac("02:42:AC:11:00:02"), "02:42:ac:11:00:02");
   assert.equal(parseMac("02-42-ac-11-00-02"), "02:42:ac:11:00:02");
 });
 
-test("parseMac() refuses addresses that no link can have", () => {
+test("parseMac() rejects malformed, multicast and all-zero addresses", () => {
   const table = [
     "",
     "02:42:ac:11:00",
@@ -43,7 +43,7 @@ test("parseMac() refuses addresses that no link can have", () => {
   );
 });
 
-test("bytes and text are the same address, and random ones are unicast and local", () => {
+test("MACs round-trip through bytes, and random MACs are locally administered unicast", () => {
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 6, maxLength: 6 }), (bytes) => {
       assert.deepEqual(Uint8Array.from(macToBytes(macFromBytes(bytes))), bytes);
@@ -53,10 +53,10 @@ test("bytes and text are the same address, and random ones are unicast and local
   );
 });
 
-test("macFromIpv4() returns 02:42 and the bytes of the IPv4 address", () => {
+test("macFromIpv4() returns 02:42 followed by the IPv4 address bytes", () => {
   assert.equal(macFromIpv4(parseIpv4("172.17.0.2")), "02:42:ac:11:00:02");
 });
 
-test("macFromIpv6() always returns the same address for an IPv6 address", () => {
+test("macFromIpv6() is deterministic", () => {
   assert.equal(macFromIpv6(parseIpv6("fd88::3")), "06:c3:5a:db:db:2e");
 });

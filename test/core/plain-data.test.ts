@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
 import { canonicalJson, deepEqual } from "../../src/core/index.ts";
 
-test("keys are in order and undefined members are left out", () => {
+test("canonicalJson() sorts keys and omits undefined properties", () => {
   assert.equal(canonicalJson({ b: 1, a: [{ d: undefined, c: null }] }), '{"a":[{"c":null}],"b":1}');
 });
 
@@ -16,7 +16,7 @@ test("values of different types are never equal", () => {
     for (const [j, b] of values.entries()) assert.equal(deepEqual(a, b), i === j, `${i} and ${j}`);
 });
 
-test("secret keys are compared by their bytes, and have no text", () => {
+test("secret keys compare by content and cannot be serialized", () => {
   const key = (fill: number) => ({ key: createSecretKey(Buffer.alloc(36, fill)) });
   assert.ok(deepEqual(key(1), key(1)));
   for (const other of [key(2), { key: {} }, { key: Buffer.alloc(36, 1) }]) {
@@ -26,9 +26,9 @@ test("secret keys are compared by their bytes, and have no text", () => {
   assert.throws(() => canonicalJson(key(1)), TypeError);
 });
 
-test("two values are equal exactly when they are deeply equal", () => {
+test("deepEqual() agrees with isDeepStrictEqual() on JSON values", () => {
   const value = fc.jsonValue({ maxDepth: 3, stringUnit: fc.constantFrom("a", "b") });
-  const positive = (one: unknown) => JSON.parse(JSON.stringify(one)) as unknown; // without -0, which is 0 here
+  const positive = (one: unknown) => JSON.parse(JSON.stringify(one)) as unknown; // normalizes -0 to 0
   fc.assert(
     fc.property(value, value, (left, right) => {
       const [a, b] = [positive(left), positive(right)];
@@ -39,7 +39,7 @@ test("two values are equal exactly when they are deeply equal", () => {
   );
 });
 
-test("two values are equal exactly if their texts are equal, also for values that JSON lacks", () => {
+test("deepEqual() agrees with canonicalJson(), even for non-JSON values", () => {
   const leaf = fc.constantFrom<unknown>(
     undefined,
     null,

@@ -37,7 +37,7 @@ const interfaces = address.chain((one) =>
 );
 const prefix = interfaces.map(networkOf);
 
-test("a prefix has canonical text, and the error for an invalid one says what is right", () => {
+test("parsePrefix() canonicalizes valid prefixes and explains how to fix invalid ones", () => {
   assert.equal(parsePrefix("2001:DB8::/32"), "2001:db8::/32");
   assert.equal(parsePrefix("0.0.0.0/0"), defaultPrefix(4));
   assert.equal(parsePrefix("::/0"), defaultPrefix(6));
@@ -60,14 +60,14 @@ test("a prefix has canonical text, and the error for an invalid one says what is
   }
 });
 
-test("an interface address keeps its host bits and knows its network", () => {
+test("an interface address keeps its host bits and yields its network prefix", () => {
   const one = parseInterfaceAddress("10.1.2.3/20");
   assert.equal(addressPart(one), "10.1.2.3");
   assert.equal(lengthOf(one), 20);
   assert.equal(networkOf(one), "10.1.0.0/20");
 });
 
-test("a prefix contains exactly the addresses from its first to its last", () => {
+test("a prefix contains its first and last address and nothing outside that range", () => {
   fc.assert(
     fc.property(prefix, (one) => {
       const first = firstAddress(one);
@@ -79,7 +79,7 @@ test("a prefix contains exactly the addresses from its first to its last", () =>
         try {
           return contains(one, address());
         } catch (error) {
-          assert.ok(isWeftError(error, "INVALID_ADDRESS")); // there is nothing beyond the family's end
+          assert.ok(isWeftError(error, "INVALID_ADDRESS")); // outside the address space
           return false;
         }
       };
@@ -101,7 +101,7 @@ test("contains() agrees with Node's BlockList", () => {
   );
 });
 
-test("two prefixes overlap exactly if one contains the other", () => {
+test("two prefixes overlap if and only if one contains the other", () => {
   const related = fc.tuple(prefix, fc.nat(128), address).map(([one, length, other]) => {
     const base = familyOf(one) === familyOf(other) && length % 2 === 0 ? other : addressPart(one);
     return [one, prefixOf(base, Math.min(length, bitsOf(familyOf(base))))] as const;
@@ -118,7 +118,7 @@ test("two prefixes overlap exactly if one contains the other", () => {
   );
 });
 
-test("prefixes are ordered by family, address and then the larger first", () => {
+test("sorts prefixes by family, then address, then prefix length", () => {
   const sorted = ["10.0.0.0/8", "10.0.0.0/16", "10.1.0.0/16", "::/0", "fd00::/8"].map(parsePrefix);
   assert.deepEqual([...sorted].reverse().sort(comparePrefixes), sorted);
 });

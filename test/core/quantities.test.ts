@@ -27,7 +27,7 @@ for (const [durationMs, words] of [
   [730 * day, "2 years"],
   [4000 * day, "10 years"],
 ] as const) {
-  test(`a duration of ${durationMs} ms is "${words}"`, () => assert.equal(durationText(durationMs), words));
+  test(`formats ${durationMs} ms as "${words}"`, () => assert.equal(durationText(durationMs), words));
 }
 
 for (const [text, durationMs] of [
@@ -40,7 +40,7 @@ for (const [text, durationMs] of [
   ["-1h", undefined],
   ["1h 30m", undefined],
 ] as const) {
-  test(`the duration "${text}" has ${durationMs} ms`, () => assert.equal(parseDuration(text), durationMs));
+  test(`parses duration "${text}" as ${durationMs} ms`, () => assert.equal(parseDuration(text), durationMs));
 }
 
 for (const [text, bytes] of [
@@ -60,10 +60,10 @@ for (const [text, bytes] of [
   ["1ib", undefined],
   ["99999999999g", undefined],
 ] as const) {
-  test(`the size "${text}" is ${bytes} bytes`, () => assert.equal(parseByteSize(text), bytes));
+  test(`parses size "${text}" as ${bytes} bytes`, () => assert.equal(parseByteSize(text), bytes));
 }
 
-test("a size has three digits and a unit of Docker's tables", () => {
+test("formats sizes like Docker, with three significant digits", () => {
   assert.deepEqual([0, 999, 1000, 12_549_000, 999_999_999, 5e15].map(byteSizeText), [
     "0B",
     "999B",

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { inSlices } from "../../src/core/index.ts";
 import { turnsDuring } from "../event-loop-turns.ts";
 
-test("slices have all items in their order, and the event loop turns only between two of them", async () => {
+test("inSlices() preserves order and yields to the event loop only between slices", async () => {
   for (const [items, expected, turns] of [
     ["", "", 0],
     ["ab", "ab", 0],

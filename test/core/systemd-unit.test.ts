@@ -12,7 +12,7 @@ for (const [where, path, files, command] of [
   ["in a container without systemd", socket, [packaged], "weft up"],
   ["for another socket", "/tmp/weft.sock", [booted, packaged], "weft up"],
 ] satisfies [string, string, string[], string][])
-  test(`${where}, the daemon is started by ${command}`, () => {
+  test(`suggests ${command} to start the daemon ${where}`, () => {
     const exists = (file: string) => files.includes(file);
     assert.equal(howToStart(path, exists), `start it with \`${command}\``);
   });

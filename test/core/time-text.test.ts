@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import { parseTime, timeText } from "../../src/core/time-text.ts";
 
-suite("times in the API", () => {
-  test("a time is written in RFC 3339 and UTC, or as an empty text", () => {
+suite("API timestamps", () => {
+  test("formats a time as RFC 3339 in UTC, or as an empty string if unset", () => {
     assert.equal(timeText(0), "1970-01-01T00:00:00.000Z");
     assert.equal(timeText(undefined), "");
   });
@@ -20,11 +20,11 @@ suite("times in the API", () => {
     ["1.5h", 98.5 * hour],
     ["2d500ms", 52 * hour - 500],
   ] as const) {
-    test(`the time "${text}" is read`, () => assert.equal(parseTime("since", text, now), time));
+    test(`parses the time "${text}"`, () => assert.equal(parseTime("since", text, now), time));
   }
 
   for (const text of ["", "yesterday", "12:00", "2026-13-45", "1x", "1h 30m", "h"]) {
-    test(`the time "${text}" is refused`, () =>
+    test(`rejects the time "${text}"`, () =>
       assert.throws(() => parseTime("until", text, now), /invalid until .*it should be a time/));
   }
 });

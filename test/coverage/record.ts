@@ -1,5 +1,5 @@
-// `npm test` loads this file into each test's process. It writes which parts of dist/src have run into the folder WEFT_COVERAGE.
-// NODE_V8_COVERAGE would count every call and write all modules, which takes minutes.
+// Preloaded into every test process by `npm test`. Writes coverage for dist/src to the WEFT_COVERAGE
+// directory. NODE_V8_COVERAGE counts every call and dumps every module, which takes minutes.
 import { writeFileSync } from "node:fs";
 import { Session } from "node:inspector";
 import { join } from "node:path";

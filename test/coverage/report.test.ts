@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { coverageOf, reportCoverage } from "./report.ts";
 
-test("a line counts if any process has run its beginning, and only lines with code count", () => {
+test("counts a line as covered if any process ran it, and ignores non-code lines", () => {
   const text = 'import "x";\n// why\nfunction f(a) {\n  if (a)\n    one();\n\n  two();\n  three();\n}\n';
   const without = (from: string, to: string) => {
     const whole = { startOffset: 0, endOffset: text.length, count: 1 };
@@ -17,7 +17,7 @@ test("a line counts if any process has run its beginning, and only lines with co
   assert.deepEqual(coverageOf("f", text, []).missed, [3, 4, 5, 7, 8]);
 });
 
-test("the report has a line for each folder, and some folders need 85 %", () => {
+test("reports coverage per directory and enforces the 85% thresholds", () => {
   const file = (name: string, missed: number) => ({
     file: name,
     lines: 100,

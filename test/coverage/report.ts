@@ -3,17 +3,20 @@ import type { Profiler } from "node:inspector";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
-/** The share of lines that `npm test` has to run in these folders, in percent. Their code runs over time, and long tests see it only from far away. */
+/**
+ * Minimum line coverage from `npm test`, in percent. These directories hold long-running logic that the
+ * end-to-end tests exercise only indirectly.
+ */
 const leastPercent: Readonly<Record<string, number>> = { services: 85, cluster: 85, engines: 85 };
 
-/** How many lines of a compiled file have code, and which of them have not run. Lines count from 1. */
+/** A compiled file's number of code lines, and its uncovered line numbers (1-based). */
 export interface FileCoverage {
   readonly file: string;
   readonly lines: number;
   readonly missed: readonly number[];
 }
 
-/** Returns which lines of a file have not run in any of these processes. Imports, comments and lone brackets do not count. */
+/** Merges a file's line coverage across processes, ignoring imports, comments and lone brackets. */
 export function coverageOf(
   file: string,
   text: string,
@@ -27,7 +30,7 @@ export function coverageOf(
       : [{ number: at + 1, offset: index + whole.length - code.length }],
   );
   for (const { functions } of runs) {
-    // V8 lists an outer range before the ranges inside it, and these override it.
+    // V8 lists outer ranges first, so nested ranges override them.
     for (const { ranges } of functions)
       for (const { startOffset, endOffset, count } of ranges)
         inRun.fill(Math.sign(count), startOffset, endOffset);
@@ -40,7 +43,7 @@ export function coverageOf(
   };
 }
 
-/** Reads what record.ts has written into `records`, for each file below `compiled`, which is dist/src. */
+/** Reads record.ts output from `records` for every file under `compiled` (dist/src). */
 export function readCoverage(records: string, compiled: string): readonly FileCoverage[] {
   const runs = new Map<string, Profiler.ScriptCoverage[]>();
   for (const name of readdirSync(records)) {
@@ -56,7 +59,7 @@ export function readCoverage(records: string, compiled: string): readonly FileCo
   });
 }
 
-/** Returns a line for each folder of src/, and whether all folders have enough. */
+/** Formats one line per src/ directory and reports whether all thresholds are met. */
 export function reportCoverage(files: readonly FileCoverage[]): {
   readonly text: string;
   readonly isEnough: boolean;

@@ -8,8 +8,8 @@ import {
   readConfig,
 } from "../../src/daemon/config.ts";
 
-suite("the daemon's configuration", () => {
-  test("can use Docker's keys", () => {
+suite("daemon configuration", () => {
+  test("accepts Docker's daemon.json keys", () => {
     const config = parseConfig(
       JSON.stringify({
         "default-address-pools": [{ base: "10.200.0.0/16", size: 24 }],
@@ -35,12 +35,12 @@ suite("the daemon's configuration", () => {
     });
   });
 
-  test("can remove the network bridge", () => {
+  test("can disable the default bridge network", () => {
     assert.deepEqual(predefinedNetworks({ ...defaultConfig, bridge: "none" }), { bridge: "none" });
   });
 
   const refused: readonly (readonly [why: string, text: string, words: RegExp])[] = [
-    ["no JSON", "{", /^file is not valid JSON: /],
+    ["invalid JSON", "{", /^file is not valid JSON: /],
     ["an array instead of an object", "[]", /^file: .*expected object/],
     ["an unknown key", '{"iptables": true}', /^file: unknown key "iptables"$/],
     ["an unknown nested key", '{"log-opts": {"tag": "x"}}', /^file: unknown key "tag" in log-opts$/],
@@ -58,7 +58,7 @@ suite("the daemon's configuration", () => {
     ],
     ["an unknown log level", '{"log-level": "loud"}', /^file: log-level: /],
     [
-      "a port that does not exist",
+      "an out-of-range port",
       '{"metrics-addr": "127.0.0.1:65536"}',
       /metrics-addr: the port should be 65535 or less/,
     ],
@@ -74,10 +74,10 @@ suite("the daemon's configuration", () => {
     ],
   ];
   for (const [why, text, words] of refused)
-    test(`refuses ${why}`, () =>
+    test(`rejects ${why}`, () =>
       assert.throws(() => parseConfig(text, "file"), { code: "INVALID_CONFIG", message: words }));
 
-  test("names a missing file in the error", () => {
+  test("includes the path of a missing config file in the error", () => {
     assert.throws(() => readConfig("/nowhere/weft.json"), {
       code: "INVALID_CONFIG",
       message: /cannot read \/nowhere\/weft\.json: ENOENT/,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { imageDigests } from "../../src/daemon/image-digests.ts";
 
-test("an image that was made on this host gets no stranger's digest", async () => {
+test("does not resolve a locally built image to a registry digest", async () => {
   const digestOf = imageDigests(
     { isHomemade: async (name) => name === "mine", digestOf: async ({ tag }) => `digest of ${tag}` },
     { docker: undefined },

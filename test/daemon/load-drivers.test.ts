@@ -6,13 +6,13 @@ import { NativeDriver } from "../../src/drivers/index.ts";
 
 const pathOf = (relative: string) => fileURLToPath(new URL(relative, import.meta.url));
 
-test("a module makes its driver with the daemon's classes", () => {
+test("a driver module builds its driver on the daemon's base classes", () => {
   const [driver] = loadDrivers([pathOf("../../examples/flat-driver.js")]);
   assert.ok(driver instanceof NativeDriver);
   assert.equal(driver.name, "flat");
 });
 
-test("a module that is missing or makes no driver is named", () => {
+test("reports a driver module that is missing or does not export a driver factory", () => {
   const message = "weft-drivers: /not/there.js: Cannot find module '/not/there.js'";
   assert.throws(() => loadDrivers(["/not/there.js"]), { code: "INVALID_CONFIG", message });
   assert.throws(() => loadDrivers([pathOf("../networks/no-cluster.js")]), {

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { rotateDaemonLog } from "../../src/daemon/log.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 
-test("what a library prints on the console becomes one line of JSON in the log", () => {
+test("captures library console output as single-line JSON log entries", () => {
   const program = `
     import { captureConsole, openLog } from "${new URL("../../src/daemon/log.js", import.meta.url)}";
     captureConsole(openLog("info"));

@@ -10,7 +10,7 @@ import { type TestDaemon, withDaemon } from "../e2e/daemon/test-daemon.ts";
 import { FakeEngine } from "../engines/fake-engine.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 
-test("a purge keeps named volumes for the next daemon, unless --volumes is given", () =>
+test("purge keeps named volumes unless --volumes is passed", () =>
   withDaemon(async (daemon) => {
     const rows = join((await daemon.client.createVolume({ Name: "db" })).Mountpoint, "rows");
     writeFileSync(rows, "42");
@@ -32,7 +32,7 @@ export default ({ NativeDriver }) => new (class extends NativeDriver {
   async deleteNetwork() { writeFileSync(new URL("deleted", import.meta.url), ""); }
 })();`;
 
-/** Creates a network with a JavaScript driver, and stops the daemon. Returns the path of the module. */
+/** Creates a network with a JavaScript driver, stops the daemon and returns the module path. */
 async function createCustomNetwork(daemon: TestDaemon): Promise<string> {
   const module = join(daemon.folder, "driver.mjs");
   const config = join(daemon.folder, "weft.json");
@@ -47,7 +47,7 @@ async function createCustomNetwork(daemon: TestDaemon): Promise<string> {
 const purge = (daemon: TestDaemon) =>
   daemon.weft("down", "--purge", "-f", ...daemon.folders, "--netns", daemon.netns.path);
 
-test("a purge lets a JavaScript driver delete its networks", () =>
+test("purge calls a JavaScript driver to delete its networks", () =>
   withDaemon(
     async (daemon) => {
       await createCustomNetwork(daemon);
@@ -57,7 +57,7 @@ test("a purge lets a JavaScript driver delete its networks", () =>
     { started: false },
   ));
 
-test("a purge reports leftovers in plain text and exits with code 1", () =>
+test("purge reports leftovers in plain text and exits with code 1", () =>
   withDaemon(
     async (daemon) => {
       rmSync(await createCustomNetwork(daemon));

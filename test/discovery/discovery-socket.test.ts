@@ -15,7 +15,7 @@ import { ServiceScene } from "../cluster/node/service-scene.ts";
 import { testJobs } from "../core/job-fixture.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 
-/** Returns a function that asks a cluster with the services `web` and `db` for a path. */
+/** Starts a cluster with `web` and `db` services and returns a helper to query its Docker API. */
 async function twoServices() {
   const scene = await ServiceScene.create(2);
   await scene.serve("web", {
@@ -30,7 +30,7 @@ async function twoServices() {
   return { scene, swarm, ask };
 }
 
-test("clients learn services, tasks, networks and nodes, but no command and no variable", async () => {
+test("exposes services, tasks, networks and nodes, but not commands or environment variables", async () => {
   const { scene, swarm, ask } = await twoServices();
   assert.doesNotMatch(JSON.stringify(swarm), /SECRET|"serve"/);
   const [{ Id: network, Name }] = await ask("/v1.24/networks");
@@ -82,7 +82,7 @@ test("clients learn services, tasks, networks and nodes, but no command and no v
   await assert.rejects(ask("/tasks?filters=[1"), { code: "INVALID_REQUEST" });
 });
 
-test("Traefik is told to use a service's VIP, by a label of the family that the service has", async () => {
+test("adds the matching lbswarm label so that Traefik uses the service VIP", async () => {
   const { swarm } = await twoServices();
   const [web, db] = ["web", "db"].map(
     (name) => swarm.services.find(({ Spec }) => Spec.Name === name) ?? assert.fail(),
@@ -111,7 +111,7 @@ test("Traefik is told to use a service's VIP, by a label of the family that the 
   }
 });
 
-test("the socket is open to every user of a container, and a worker's says what to do", async (t) => {
+test("the socket is accessible to any container user and suggests a manager constraint on workers", async (t) => {
   const scene = await ServiceScene.create(2);
   const run = mkdtempSync(join(tmpdir(), "weft-discovery-"));
   const socket = new DiscoverySocket({
@@ -141,7 +141,7 @@ test("the socket is open to every user of a container, and a worker's says what 
   assert.match(await get("/services"), /^403 .*give the service the constraint node.role==manager/);
 });
 
-test("no client piles answers up, or locks others out", async (t) => {
+test("drops clients that pipeline requests and evicts the oldest connection at the limit", async (t) => {
   const { node } = (await ServiceScene.create(1)).host(1);
   const run = temporaryFolder(t);
   const socket = new DiscoverySocket({ run, node, clock: { monotonic: () => 0 }, jobs: testJobs() });

@@ -1,11 +1,7 @@
-/**
- * Sends a query to a DNS server. Stores the length of the answer in a shared number and wakes the thread that waits for
- * it.
- */
+/** Sends a DNS query, stores the response length in shared memory and wakes the waiting thread. */
 import { createSocket } from "node:dgram";
 import { parentPort } from "node:worker_threads";
 
-/** A message to the worker. */
 export interface AskOrder {
   readonly port: number;
   readonly query: Uint8Array;

@@ -16,7 +16,7 @@ import { decodeResponse, opt, queryFor, seeded } from "./samples.ts";
 import { openTcpIn, resolver, SandboxClient } from "./sandbox-client.ts";
 import { measureMemory } from "./worker-memory.ts";
 
-/** An upstream server that answers only queries for names below `good.test`. */
+/** Makes the upstream ignore every query outside `good.test`. */
 const silence = () => undefined;
 
 /** Floods the resolver of `netns` with `messages` from another thread while `work` runs. */
@@ -37,8 +37,8 @@ async function whileFlooded(
   }
 }
 
-suite("attacks of a sandbox on its resolver", () => {
-  test("floods of datagrams do not keep another sandbox from getting answers", () =>
+suite("resolver under attack from a sandbox", () => {
+  test("UDP floods do not starve another sandbox", () =>
     withResolvers(silence, async (rig) => {
       const random = seeded(1);
       const garbage = () => Buffer.from(Array.from({ length: 40 + random(200) }, () => random(256)));
@@ -46,15 +46,12 @@ suite("attacks of a sandbox on its resolver", () => {
         ["queries", [queryFor("web"), queryFor("many"), queryFor("1.0.0.10.in-addr.arpa", "PTR")]],
         ["garbage", Array.from({ length: 200 }, garbage)],
         ["queries for answers of 64 KB", [queryFor("huge", "A", opt(65_535))]],
-        [
-          "names that others are asked for",
-          Array.from({ length: 5000 }, (_, i) => queryFor(`n${i}.bad.test`)),
-        ],
+        ["forwarded queries", Array.from({ length: 5000 }, (_, i) => queryFor(`n${i}.bad.test`))],
       ];
       for (const [why, messages] of floods) await answeredUnder(rig, why, messages);
     }));
 
-  test("queries that make the upstream server silent are limited and do not affect another sandbox", () =>
+  test("limits queries that the upstream never answers, without affecting another sandbox", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
       const before = openFdCount();
       const flooder = new UdpFlooder(red);
@@ -67,16 +64,16 @@ suite("attacks of a sandbox on its resolver", () => {
           assert.ok(openFdCount() - before <= 1024 + 8, `${openFdCount() - before} descriptors`);
         }
         const { counters, forwarding } = await service.stats();
-        assert.ok(counters.limited > 1000, `${counters.limited} were refused`);
+        assert.ok(counters.limited > 1000, `${counters.limited} were rejected`);
         assert.equal(forwarding.upstreams[0]?.state, "up");
-        await until("every lookup ends", async () => (await service.stats()).forwarding.lookups === 0);
+        await until("all lookups finish", async () => (await service.stats()).forwarding.lookups === 0);
       } finally {
         flooder.close();
       }
       await until("every socket is closed", () => openFdCount() === before);
     }));
 
-  test("10,000 slow connections are limited, and both sandboxes get answers", () =>
+  test("keeps answering both sandboxes under 10,000 slow connections", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
       await calm.askAround("a.good.test", goodAddress);
       const fds = openFdCount();
@@ -91,26 +88,26 @@ suite("attacks of a sandbox on its resolver", () => {
       let [mostFds, before] = [0, calm.answered];
       while (!opened) {
         await calm.askAround("a.good.test", goodAddress);
-        await neighbour.ask("web"); // over TCP its connection might be replaced
+        await neighbour.ask("web"); // a TCP connection might be evicted
         mostFds = Math.max(mostFds, openFdCount());
         assert.equal(crowd.exitCode, null);
       }
       assert.ok(calm.answered > before);
-      assert.equal((await neighbour.askByTcp("web")).rcode, "NOERROR"); // while the slow connections continue
-      // 64 connections, the two clients, and a pipe to the program.
-      assert.ok(mostFds - fds <= 64 + 8, `${mostFds - fds} descriptors more`);
+      assert.equal((await neighbour.askByTcp("web")).rcode, "NOERROR"); // the slow connections are still open
+      // Allow for 64 connections, the two clients and the pipe to the child process.
+      assert.ok(mostFds - fds <= 64 + 8, `${mostFds - fds} extra descriptors`);
       const grown = (await measureMemory()).external - memory.external;
-      assert.ok(grown < 16 << 20, `${grown} bytes more`);
+      assert.ok(grown < 16 << 20, `memory grew by ${grown} bytes`);
       const { counters } = await service.stats();
       assert.ok(counters.connections > 10_000);
       assert.ok(counters.connectionsCut >= 10_000 - 64, `${counters.connectionsCut} cut`);
       neighbour.close();
       crowd.kill("SIGKILL");
       await once(crowd, "exit");
-      await until("every connection is ended", () => openFdCount() === fds);
+      await until("all connections are closed", () => openFdCount() === fds);
     }));
 
-  test("wrong lengths, incomplete messages and resets leave no connection behind (CVE-2026-35406)", () =>
+  test("bad lengths, partial messages and resets do not leak connections (CVE-2026-35406)", () =>
     withResolvers(silence, async ({ calm, red, service }) => {
       await calm.askAround("a.good.test", goodAddress);
       const fds = openFdCount();
@@ -127,8 +124,8 @@ suite("attacks of a sandbox on its resolver", () => {
         ["a length of 4097", Buffer.of(16, 1), 0, true],
         ["a length and no more", Buffer.of(0, 40), 0, false],
         ["half a length", Buffer.of(0), 0, false],
-        ["less than the length says", Buffer.concat([Buffer.of(0, 200), query]), 0, false],
-        ["a query behind half of one", Buffer.concat([Buffer.of(0, 200), query, framed(query)]), 0, false],
+        ["a body shorter than its length", Buffer.concat([Buffer.of(0, 200), query]), 0, false],
+        ["a query after a partial one", Buffer.concat([Buffer.of(0, 200), query, framed(query)]), 0, false],
         ["nothing", Buffer.alloc(0), 0, false],
       ];
       for (const ends of ["FIN", "RST"] as const) {
@@ -141,14 +138,14 @@ suite("attacks of a sandbox on its resolver", () => {
           if (ends === "RST" && !cut) client.socket.resetAndDestroy();
           await client.closed;
           await calm.askAround("a.good.test", goodAddress);
-          await until(`${why}: its descriptor is closed`, () => openFdCount() === fds);
+          await until(`${why}: the descriptor is closed`, () => openFdCount() === fds);
           const after = (await service.stats()).counters.connectionsCut;
           assert.equal(after - before, cut ? 1 : 0, `${why}, ${ends}`);
         }
       }
     }));
 
-  test("connections that request long answers and never read them use limited memory", () =>
+  test("bounds memory use when clients request large responses and never read them", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
       await calm.askAround("a.good.test", goodAddress);
       const fds = openFdCount();
@@ -163,31 +160,31 @@ suite("attacks of a sandbox on its resolver", () => {
         }),
       );
       let before = -1;
-      await until("no more queries are taken", async () => {
+      await until("the resolver stops reading queries", async () => {
         const { counters } = await service.stats();
         await calm.askAround("a.good.test", goodAddress);
-        const hasStopped = counters.tcpMessages === before + 1; // the query of the calm client
+        const hasStopped = counters.tcpMessages === before + 1; // the benign client's query
         before = counters.tcpMessages;
         return hasStopped;
       });
       assert.ok(before < 64 * 40, `${before} of 32,000 queries were answered`);
       const grown = (await measureMemory()).external - external;
-      assert.ok(grown < 64 * 256 * 1024, `${grown} bytes more`);
+      assert.ok(grown < 64 * 256 * 1024, `memory grew by ${grown} bytes`);
       const neighbour = new SandboxClient(red);
-      assert.equal((await neighbour.askByTcp("web")).rcode, "NOERROR"); // replaces one of the connections
+      assert.equal((await neighbour.askByTcp("web")).rcode, "NOERROR"); // evicts one of the connections
       neighbour.close();
       await Promise.all(readers.map((client) => client.close()));
-      await until("every connection is ended", () => openFdCount() === fds);
+      await until("all connections are closed", () => openFdCount() === fds);
     }));
 
-  test("half-open connections get their answers, then end", () =>
+  test("answers half-closed connections before closing them", () =>
     withResolvers(silence, async ({ calm, red }) => {
       const fds = openFdCount();
       const bytes = Buffer.concat([framed(queryFor("web")), framed(queryFor("half.good.test"))]);
       let answers = 0;
       const flooders = Array.from({ length: 60 }, () => new TcpFlooder(red, bytes, () => void answers++));
       await calm.askAround("a.good.test", goodAddress);
-      await until("every connection is ended", () => {
+      await until("all connections are closed", () => {
         for (const flooder of flooders) flooder.pump();
         return flooders.every(({ isOver }) => isOver);
       });
@@ -195,7 +192,7 @@ suite("attacks of a sandbox on its resolver", () => {
       await until("every descriptor is closed", () => openFdCount() === fds);
     }));
 
-  test("datagrams from other loopback addresses are answered, and forged sources do no harm", () =>
+  test("answers any loopback source address and tolerates spoofed sources", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
       for (const address of ["127.0.0.2", "127.200.3.4", "127.0.0.11"]) {
         assert.equal(decodeResponse(await askFrom(red, address)).rcode, "NOERROR", address);
@@ -204,9 +201,9 @@ suite("attacks of a sandbox on its resolver", () => {
       const forge = forger(red);
       try {
         const own = resolver.port;
-        // From the resolver to itself. It drops its own answer, because it is a response.
+        // Spoof the resolver's own address. It drops the reply it sends itself, so there is no loop.
         for (let i = 0; i < 100; i++) forge("127.0.0.11", own, queryFor("web"));
-        // From addresses without a route, or to which no answer may be sent.
+        // Spoof addresses that are unroutable or must never receive a reply.
         for (const source of ["203.0.113.9", "255.255.255.255", "224.0.0.1", "0.0.0.0"]) {
           for (let i = 0; i < 20; i++) forge(source, 53, queryFor("web"));
         }
@@ -216,18 +213,18 @@ suite("attacks of a sandbox on its resolver", () => {
       }
       await calm.askAround("a.good.test", goodAddress);
       assert.equal(decodeResponse(await askFrom(red, "127.0.0.2")).rcode, "NOERROR");
-      await until("what was forged has been looked at", async () => {
+      await until("the spoofed packets are processed", async () => {
         const { counters } = await service.stats();
         return counters.udpMessages - before.udpMessages >= 200 + 3;
       });
       await calm.askAround("a.good.test", goodAddress);
       const { counters: after } = await service.stats();
-      // Each query from the resolver to itself causes two messages, and no more.
+      // Each self-addressed query produces only two messages: the query and its reply.
       assert.ok(after.udpMessages - before.udpMessages <= 200 + 100 + 5, `${after.udpMessages} messages`);
       assert.ok(after.dropped - before.dropped >= 100);
     }));
 
-  test("messages with 65,535 questions are refused", () =>
+  test("rejects messages that claim to have 65,535 questions", () =>
     withResolvers(silence, async ({ calm, red }) => {
       const roots = Buffer.concat(Array.from({ length: 800 }, () => question(Buffer.of(0))));
       const message = messageOf({ counts: [65_535, 65_535, 65_535, 65_535], body: roots });
@@ -236,7 +233,7 @@ suite("attacks of a sandbox on its resolver", () => {
       const flooder = new TcpFlooder(red, asking, (answer) => {
         refused += (answer[3] ?? 0) & 0xf;
       });
-      await until("every message is refused", async () => {
+      await until("all messages are rejected", async () => {
         flooder.pump();
         await calm.askAround("a.good.test", goodAddress);
         return flooder.isOver;
@@ -245,16 +242,16 @@ suite("attacks of a sandbox on its resolver", () => {
     }));
 });
 
-/** Floods the resolver of `red` until the calm client has sent 90 queries, and 500 messages of the flood have arrived. */
+/** Floods `red`'s resolver until the benign client has sent 90 queries and 500 flood messages arrive. */
 async function answeredUnder(rig: ResolverRig, why: string, messages: readonly Uint8Array[]): Promise<void> {
   const { service, calm, red } = rig;
   const taken = async () => (await service.stats()).counters.udpMessages;
   const before = await taken();
   await whileFlooded(red, messages, async () => {
-    await until(`the flood of ${why} is on`, async () => (await taken()) > before + 500);
+    await until(`the flood of ${why} starts`, async () => (await taken()) > before + 500);
     const onset = await taken();
     let rounds = 0;
-    await until(`500 messages of the flood of ${why} are taken`, async () => {
+    await until(`500 messages from the flood of ${why} arrive`, async () => {
       for (let i = 0; i < 30; i++) await calm.askAround(`n${rounds++ % 30}.good.test`, goodAddress);
       return (await taken()) - onset - 2 * rounds > 500; // two of the three queries per round use UDP
     });

@@ -1,7 +1,7 @@
 import { readdirSync, readlinkSync } from "node:fs";
 import * as sys from "../../src/kernel/syscalls.ts";
 
-/** Returns a bound socket, like a caller that opens it in another network namespace. */
+/** A pre-bound socket, like those that callers open in another network namespace. */
 export interface BoundSocket {
   readonly fd: number;
   readonly port: number;
@@ -19,10 +19,10 @@ function bound(type: number): BoundSocket {
 /** Returns a UDP socket on a free port of 127.0.0.1. */
 export const boundUdp = (): BoundSocket => bound(sys.SOCK_DGRAM);
 
-/** Returns a TCP socket on a free port of 127.0.0.1 that does not listen yet. */
+/** Returns a TCP socket bound to a free port on 127.0.0.1, not yet listening. */
 export const boundTcp = (): BoundSocket => bound(sys.SOCK_STREAM);
 
-/** Returns both sockets for a server. */
+/** Returns a bound UDP and TCP socket for a DNS server. */
 export function boundPair() {
   const udp = boundUdp();
   const tcp = boundTcp();
@@ -41,7 +41,7 @@ export function openSockets(): readonly string[] {
   return links.filter((link) => link.startsWith("socket:")).sort();
 }
 
-/** Returns the number of open descriptors of this process. */
+/** Counts this process's open file descriptors. */
 export function openFdCount(): number {
   return readdirSync("/proc/self/fd").length;
 }

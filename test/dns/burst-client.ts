@@ -1,18 +1,18 @@
 import { setImmediate } from "node:timers/promises";
 import * as sys from "../../src/kernel/syscalls.ts";
 
-/** How long to wait for an answer before a test fails, in ms. */
+/** How long to wait for a response before failing the test. */
 const patienceMs = 5000;
 
 /**
- * A UDP client that sends synchronously, without a turn of the event loop in between. A server in this thread thus finds
- * all datagrams waiting.
+ * A UDP client that sends without yielding to the event loop, so a server on the same thread finds the whole
+ * burst already queued.
  */
 export class BurstClient {
   readonly #fd: number;
   #open = true;
 
-  /** Connects to a port of 127.0.0.1. */
+  /** Connects to `port` on 127.0.0.1. */
   constructor(port: number) {
     const address = Buffer.alloc(16); // struct sockaddr_in
     address.writeUInt16LE(sys.AF_INET, 0);
@@ -26,7 +26,7 @@ export class BurstClient {
     for (const message of messages) sys.send(this.#fd, Buffer.from(message), "send", "query");
   }
 
-  /** Returns the next `count` answers as text. Throws if they do not arrive. */
+  /** Returns the next `count` responses as strings. Throws on timeout. */
   async take(count: number): Promise<readonly string[]> {
     const answers: string[] = [];
     const buffer = Buffer.alloc(65_536);
@@ -39,7 +39,7 @@ export class BurstClient {
     return answers;
   }
 
-  /** May be called more than once. */
+  /** Safe to call more than once. */
   close(): void {
     if (this.#open) sys.close(this.#fd);
     this.#open = false;

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect, type Socket as TcpSocket } from "node:net";
 import { Framer } from "../../src/dns/framing.ts";
 
-/** A UDP client that repeats queries without an answer, like a stub resolver. */
+/** A UDP client that can retry unanswered queries, like a stub resolver. */
 export class UdpClient {
   readonly #socket: Socket;
   readonly #port: number;
@@ -15,7 +15,7 @@ export class UdpClient {
     this.#socket.on("message", (reply) => this.#waiting.shift()?.(reply));
   }
 
-  /** Sends a message. Resolves when it is sent, without waiting for an answer. */
+  /** Sends a message without waiting for a response. */
   send(message: Uint8Array): Promise<void> {
     return new Promise((resolve, reject) =>
       this.#socket.send(message, this.#port, "127.0.0.1", (error) =>
@@ -24,14 +24,14 @@ export class UdpClient {
     );
   }
 
-  /** Sends `message` and returns the next answer. */
+  /** Sends `message` and returns the next response. */
   async ask(message: Uint8Array): Promise<Buffer> {
     const reply = new Promise<Buffer>((resolve) => this.#waiting.push(resolve));
     await this.send(message);
     return reply;
   }
 
-  /** Repeats `message` until an answer with its id arrives. */
+  /** Resends `message` until a response with a matching ID arrives. */
   async askThroughNoise(message: Buffer): Promise<Buffer> {
     const reply = new Promise<Buffer>((resolve) => {
       this.#socket.on("message", (got) => {
@@ -54,12 +54,12 @@ export class UdpClient {
   }
 }
 
-/** Puts the length before a message, as TCP requires. */
+/** Prepends the two-byte length prefix used by DNS over TCP. */
 export function framed(message: Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(message.length >> 8, message.length & 0xff), message]);
 }
 
-/** A TCP client that sends raw bytes and splits the answers into messages. */
+/** A TCP client that sends raw bytes and splits the response stream into DNS messages. */
 export class TcpClient {
   readonly socket: TcpSocket;
   /** Resolves when the connection is closed for any reason. */
@@ -86,14 +86,14 @@ export class TcpClient {
     return TcpClient.over(connect({ port, host: "127.0.0.1", allowHalfOpen }));
   }
 
-  /** Wraps a socket that is connecting. */
+  /** Wraps a socket that is still connecting. */
   static async over(socket: TcpSocket): Promise<TcpClient> {
     const client = new TcpClient(socket);
     await once(socket, "connect");
     return client;
   }
 
-  /** Returns the next `count` answers. Rejects if the connection ends before they have arrived. */
+  /** Returns the next `count` responses. Rejects if the connection closes first. */
   async take(count: number): Promise<readonly Uint8Array[]> {
     while (this.#replies.length < count) {
       if (this.socket.destroyed) throw new Error(`closed after ${this.#replies.length} of ${count} answers`);

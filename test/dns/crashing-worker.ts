@@ -1,6 +1,6 @@
 /**
- * A DNS worker that throws at the first request. If it has received a change before, it first takes over the
- * descriptors of the request.
+ * A DNS worker that crashes on its first call. If it has already received an update, it takes ownership of
+ * the call's file descriptors before crashing.
  */
 import { parentPort } from "node:worker_threads";
 import { DnsHost } from "../../src/dns/dns-host.ts";

@@ -1,5 +1,5 @@
-// Opens many TCP connections to the resolver of its network namespace; the argument is their number. It slowly sends
-// queries that it never completes. Prints "opened" when it has opened all connections.
+// Slowloris client: opens argv[2] TCP connections to its namespace's resolver and trickles incomplete queries
+// over them. Prints "opened" once all have connected.
 import { connect, type Socket } from "node:net";
 
 const count = Number(process.argv[2]);
@@ -14,11 +14,11 @@ function openNext(): void {
   const socket = connect({ host: "127.0.0.11", port: 61_053 });
   socket.on("connect", () => {
     open.add(socket);
-    socket.write(Buffer.of(0, 40, 1)); // the length 40, and one byte
+    socket.write(Buffer.of(0, 40, 1)); // length 40, then one byte
     if (++connected === count) process.stdout.write("opened\n");
     openNext();
   });
-  socket.on("error", () => {}); // the server has replaced the connection
+  socket.on("error", () => {}); // evicted by the server
   socket.on("close", () => open.delete(socket));
   socket.resume();
 }

@@ -16,7 +16,7 @@ import { addresses, dataOf, decodeResponse, idOf, queryFor, seeded } from "./sam
 const [sandbox, other, endpoint] = [idOf(101), idOf(102), idOf(11)];
 const net = { id: idOf(1), name: "net" };
 
-/** Runs `use` with a service and checks that no descriptor leaks. */
+/** Runs `use` with a DNS service and checks for file descriptor leaks. */
 async function withService(use: (service: DnsService) => Promise<void>): Promise<void> {
   const before = openFdCount();
   const service = new DnsService();
@@ -29,7 +29,7 @@ async function withService(use: (service: DnsService) => Promise<void>): Promise
   assert.equal(openFdCount(), before);
 }
 
-test("a sandbox resolves the names in its view as they are published and withdrawn", async () => {
+test("a sandbox's lookups reflect names as they are published and withdrawn", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     service.view(sandbox, { networks: [net] });
@@ -58,7 +58,7 @@ test("a sandbox resolves the names in its view as they are published and withdra
   });
 });
 
-test("changes of one turn take effect in order, and flush waits for all earlier ones", async () => {
+test("applies same-tick updates in order, and flush waits for all of them", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     const publish = (address: string) =>
@@ -77,7 +77,7 @@ test("changes of one turn take effect in order, and flush waits for all earlier 
   });
 });
 
-test("flush resolves even if the service is closed in the same turn", async () => {
+test("flush resolves even if the service is closed in the same tick", async () => {
   const service = new DnsService();
   service.view(sandbox, { networks: [net] });
   const [flushed, closed] = [service.flush(), service.close()];
@@ -101,7 +101,7 @@ test("the service answers while the calling thread is blocked", async () => {
   });
 });
 
-test("a sandbox does not see the networks of others, and stopping it closes only its own sockets", async () => {
+test("isolates each sandbox's DNS view, and stop closes only that sandbox's sockets", async () => {
   await withService(async (service) => {
     const [mine, theirs] = [boundPair(), boundPair()];
     service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });
@@ -119,7 +119,7 @@ test("a sandbox does not see the networks of others, and stopping it closes only
   });
 });
 
-test("a sandbox cannot be served twice, but again after it was stopped", async () => {
+test("rejects serving a sandbox twice unless it was stopped first", async () => {
   await withService(async (service) => {
     const [first, second, third] = [boundPair(), boundPair(), boundPair()];
     const before = openSockets().length;
@@ -135,7 +135,7 @@ test("a sandbox cannot be served twice, but again after it was stopped", async (
   });
 });
 
-test("serve rejects for an unusable socket and can be repeated", async () => {
+test("serve rejects an unusable socket and can be retried", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     closeSync(sockets.fds.udpFd);
@@ -158,7 +158,7 @@ test("close stops all servers, and later calls fail", async () => {
   assert.equal(openFdCount(), before);
 });
 
-test("a crash of the worker emits an event, fails pending calls, and leaks no descriptor", async () => {
+test("a worker crash emits an event, fails pending calls and leaks no descriptors", async () => {
   for (const takesOver of [false, true]) {
     const before = openFdCount();
     const service = new DnsService(new URL("./crashing-worker.js", import.meta.url));
@@ -195,7 +195,7 @@ test("the service keeps the process alive only while calls are pending", async (
   assert.equal(stdout, "end of program\n");
 });
 
-test("the service still answers after 20,000 damaged messages over UDP and TCP", async () => {
+test("keeps answering after 20,000 malformed messages over UDP and TCP", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     service.view(sandbox, { networks: [net] });

@@ -3,14 +3,14 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { FairShare } from "../../src/dns/fair-share.ts";
 
-/** Takes all places that `claimant` can get. Returns their number. */
+/** Acquires as many slots as `claimant` can get and returns the count. */
 function takeAll(places: FairShare<string>, claimant: string): number {
   let taken = 0;
   while (places.take(claimant)) taken++;
   return taken;
 }
 
-test("a single claimant gets at most half of the places", () => {
+test("a single client gets at most half of the free slots", () => {
   const places = new FairShare<string>(96);
   assert.equal(takeAll(places, "a"), 48);
   assert.equal(takeAll(places, "b"), 24);
@@ -19,7 +19,7 @@ test("a single claimant gets at most half of the places", () => {
   assert.equal(places.taken, 84);
 });
 
-test("claimants converge to equal shares", () => {
+test("competing clients converge to equal shares", () => {
   const places = new FairShare<string>(90);
   takeAll(places, "a");
   takeAll(places, "b");
@@ -32,7 +32,7 @@ test("claimants converge to equal shares", () => {
   assert.ok(a >= 29 && a <= 31 && b >= 29 && b <= 31, `${a} and ${b} of 90`);
 });
 
-test("a new claimant always gets a place, and the counts are correct", () => {
+test("a new client always gets a slot, and slot counts stay consistent", () => {
   const step = fc.record({ who: fc.constantFrom("a", "b", "c", "d"), take: fc.boolean() });
   fc.assert(
     fc.property(fc.integer({ min: 16, max: 60 }), fc.array(step, { maxLength: 300 }), (total, steps) => {

@@ -8,10 +8,10 @@ import { resolver } from "./sandbox-client.ts";
 
 const buffer = Buffer.alloc(65_536);
 
-/** Called for each answer. The memory is reused afterwards. */
+/** Called for each response. The buffer is reused after the call returns. */
 type Look = (answer: Buffer) => void;
 
-/** A UDP client of a sandbox's resolver that sends without waiting for answers. */
+/** Sends UDP queries to a sandbox's resolver without waiting for responses. */
 export class UdpFlooder {
   readonly #fd: number;
   sent = 0;
@@ -25,7 +25,7 @@ export class UdpFlooder {
     this.sent++;
   }
 
-  /** Reads all answers that have arrived. */
+  /** Reads all pending responses. */
   drain(look: Look = () => {}): void {
     for (;;) {
       const length = sys.recvNow(this.#fd, buffer, "answer");
@@ -39,7 +39,7 @@ export class UdpFlooder {
   }
 }
 
-/** A TCP connection to a sandbox's resolver. It sends some bytes, ends its side, and reads until the resolver ends. */
+/** Sends bytes to a sandbox's resolver over TCP, half-closes, and reads until EOF. */
 export class TcpFlooder {
   readonly #fd: number;
   #left: Uint8Array;
@@ -58,7 +58,7 @@ export class TcpFlooder {
     sys.connectNow(this.#fd, address, "resolver");
   }
 
-  /** Whether the resolver has ended its side too. */
+  /** Whether the connection is fully closed. */
   get isOver(): boolean {
     return this.#over;
   }
@@ -74,7 +74,7 @@ export class TcpFlooder {
     }
   }
 
-  /** May be called more than once. */
+  /** Safe to call more than once. */
   close(): void {
     if (this.#over) return;
     this.#over = true;

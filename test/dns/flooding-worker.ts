@@ -1,15 +1,14 @@
-/** Floods the resolver of a sandbox with messages over UDP until `stop` is set. */
+/** Floods a sandbox's resolver over UDP until `stop` is set. */
 import { workerData } from "node:worker_threads";
 import { openUdpTo } from "../../src/kernel/sockets.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { resolver } from "./sandbox-client.ts";
 
-/** The data that the worker starts with. */
 export interface FloodOrder {
   readonly netnsPath: string;
-  /** Sent in turn, repeatedly, with a new id each time. */
+  /** Sent round-robin, with a new query ID each time. */
   readonly messages: readonly Uint8Array[];
-  /** One shared number. Any value other than 0 stops the worker. */
+  /** Shared flag. A nonzero value stops the worker. */
   readonly stop: Int32Array;
 }
 

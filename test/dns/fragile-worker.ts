@@ -1,4 +1,4 @@
-/** The DNS worker, but it throws when it is asked to flush its cache. */
+/** A DNS worker that crashes when asked to flush its cache. */
 import { parentPort } from "node:worker_threads";
 import "../../src/dns/dns-worker.ts";
 import type { ToDnsWorker } from "../../src/dns/worker-messages.ts";

@@ -16,7 +16,7 @@ function drain(framer: Framer): readonly string[] {
   return messages;
 }
 
-test("messages are complete and in order for any chunks and any calls of next", () => {
+test("reassembles messages in order however the stream is chunked", () => {
   const messages = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 6 });
   fc.assert(
     fc.property(messages, fc.array(fc.nat(400)), fc.array(fc.boolean()), (sent, cuts, asks) => {
@@ -38,7 +38,7 @@ test("messages are complete and in order for any chunks and any calls of next", 
   );
 });
 
-test("a length above the limit is reported at once, even if it arrives in two chunks", () => {
+test("reports an oversized length prefix immediately, even if split across chunks", () => {
   const whole = new Framer(16);
   whole.push(Buffer.of(0, 17));
   assert.deepEqual(whole.next(), { kind: "too-long", length: 17 });

@@ -13,26 +13,23 @@ import { seeded } from "./samples.ts";
 import { faultIn } from "./well-formed.ts";
 import { measureMemory } from "./worker-memory.ts";
 
-/**
- * The environment variables WEFT_FUZZ_SEED and WEFT_FUZZ_MESSAGES replace the defaults. The seed determines the messages
- * of each attacker, but not their timing.
- */
+/** Override with WEFT_FUZZ_SEED and WEFT_FUZZ_MESSAGES. The seed fixes content but not timing. */
 const seed = Number(process.env.WEFT_FUZZ_SEED ?? 20_260_403);
 const messages = Number(process.env.WEFT_FUZZ_MESSAGES ?? 500_000);
 
-/** Messages per attacker and round. The resolver's socket buffers can hold them all. */
+/** Messages per attacker per round, sized to fit in the resolver's socket buffers. */
 const datagramsPerRound = 64;
 const bytesPerRound = 40_000;
 const framesPerRound = 400;
-/** Number of open connections at which an attacker stops opening new ones. */
+/** Maximum open connections per attacker. */
 const maxConnections = 48;
-/** A sandbox that sends hostile messages. */
+/** A sandbox that sends malicious DNS messages. */
 class Attacker {
   readonly #netns: TestNetns;
   readonly #random: RandomBelow;
   readonly #udp: UdpFlooder;
   #connections: TcpFlooder[] = [];
-  /** The data for the next connection, created while the resolver handles the last one. */
+  /** Payload for the next connection, generated while the resolver handles the previous one. */
   #nextFrames: Buffer;
   framesSent = 0;
 
@@ -51,7 +48,7 @@ class Attacker {
     return this.#connections.length;
   }
 
-  /** Sends a round of messages and reads the answers that have arrived. */
+  /** Sends one round of messages and reads any pending responses. */
   attack(): void {
     if (this.#connections.length < maxConnections) {
       const connection = new TcpFlooder(this.#netns, this.#nextFrames, look);
@@ -68,7 +65,7 @@ class Attacker {
     this.pump();
   }
 
-  /** Reads the answers that have arrived. */
+  /** Reads any pending responses. */
   pump(): void {
     this.#udp.drain(look);
     for (const connection of this.#connections) connection.pump();
@@ -89,13 +86,13 @@ class Attacker {
   }
 }
 
-/** Checks that the answer is well-formed. */
+/** Throws if the response is malformed. */
 function look(answer: Buffer): void {
   const fault = faultIn(answer);
   if (fault !== undefined) throw new Error(`${fault} in ${answer.toString("hex")}`);
 }
 
-/** Sends `count` messages, and checks meanwhile that another sandbox gets its answers. */
+/** Sends `count` messages while checking that another sandbox still gets responses. */
 async function attackWith(attackers: readonly Attacker[], count: number, rig: ResolverRig): Promise<void> {
   const { service, calm } = rig;
   const sent = () => sum(attackers.map(({ datagramsSent, framesSent }) => datagramsSent + framesSent));
@@ -110,7 +107,7 @@ async function attackWith(attackers: readonly Attacker[], count: number, rig: Re
       return counters.udpMessages === before.counters.udpMessages + datagrams;
     });
   }
-  await soon(attackers, "every connection is ended", () =>
+  await soon(attackers, "all connections are closed", () =>
     attackers.every(({ openConnections }) => openConnections === 0),
   );
   await soon(attackers, "every lookup ends", async () => (await service.stats()).forwarding.lookups === 0);
@@ -120,7 +117,7 @@ function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, one) => total + one, 0);
 }
 
-/** Reads the answers to the attackers until the condition is true. */
+/** Drains the attackers' responses until the condition holds. */
 async function soon(attackers: readonly Attacker[], what: string, isSo: () => boolean | Promise<boolean>) {
   await until(what, () => {
     for (const attacker of attackers) attacker.pump();
@@ -128,14 +125,14 @@ async function soon(attackers: readonly Attacker[], what: string, isSo: () => bo
   });
 }
 
-/** Returns the memory and the descriptors of the idle service with an empty cache. */
+/** Measures the idle service's memory and file descriptors after flushing its cache. */
 async function held({ service }: ResolverRig) {
   service.flushCache();
   await service.flush();
   return { ...(await measureMemory()), fds: openFdCount() };
 }
 
-/** Measures after a fifth of the messages, when all permanent memory is allocated, and after the rest. */
+/** Compares resource usage after a 20% warm-up with usage at the end of the run. */
 async function fuzz(rig: ResolverRig, attackers: readonly Attacker[], t: TestContext): Promise<void> {
   await attackWith(attackers, messages * 0.2, rig);
   const warm = await held(rig);
@@ -147,18 +144,18 @@ async function fuzz(rig: ResolverRig, attackers: readonly Attacker[], t: TestCon
   for (const [what, bytes] of [
     ["heapUsed", 4 << 20],
     ["external", 4 << 20],
-    ["rss", 96 << 20], // mostly of this thread, which generates the messages
+    ["rss", 96 << 20], // mostly this thread, which generates the messages
   ] as const) {
     assert.ok(after[what] - warm[what] < bytes, `${what} ${warm[what]} to ${after[what]}`);
   }
   assert.equal(after.fds, warm.fds);
-  const asked = rig.calm.answered / 3; // a third of them over TCP
+  const asked = rig.calm.answered / 3; // one in three uses TCP
   assert.equal(counters.tcpMessages, sum(attackers.map(({ framesSent }) => framesSent)) + asked);
   assert.ok(counters.udpMessages + counters.tcpMessages > messages);
   assert.ok(Math.min(counters.udpMessages, counters.tcpMessages) > messages / 10);
 }
 
-test(`${messages} hostile messages over UDP and TCP: no crash, no hang, no memory growth`, async (t) => {
+test(`survives ${messages} fuzzed UDP and TCP messages without hanging or leaking memory`, async (t) => {
   const random = seeded(seed + 2);
   const answering = (query: Buffer) => hostileAnswers(random, query);
   const attack = async (rig: ResolverRig) => {

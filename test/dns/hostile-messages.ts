@@ -1,14 +1,14 @@
 import type { RandomBelow } from "../../src/dns/resolver.ts";
 
-/** The longest query that the resolver accepts, in bytes. */
+/** Maximum query size that the resolver accepts, in bytes. */
 const largestMessage = 4096;
-/** Names for {@link hostileQuery} that may exist, in addition to random ones. */
+/** Resolvable names that {@link hostileQuery} mixes in with random ones. */
 const knownNames = ["web", "WEB.net", "many", "1.0.0.10.in-addr.arpa", "_http._tcp.web"];
 const knownLabels = knownNames.map((name) => name.split("."));
 const commonTypes = [1, 28, 12, 5, 6, 15, 16, 33, 65, 255];
 const oddTypes = [0, 41, 249, 250, 251, 252, 65_535];
 
-/** Writes messages into memory that is reused. */
+/** Builds messages in a reusable buffer. */
 class MessageWriter {
   readonly bytes = Buffer.alloc(3 * largestMessage);
   length = 0;
@@ -32,7 +32,7 @@ class MessageWriter {
     this.length += length;
   }
 
-  /** Returns a copy of the bytes from `start` on, limited to the longest query. */
+  /** Returns a copy of the bytes from `start`, capped at the maximum query size. */
   taken(start = 0): Buffer {
     return Buffer.from(this.bytes.subarray(start, Math.min(this.length, start + largestMessage)));
   }
@@ -46,7 +46,7 @@ function oneOf<T>(random: RandomBelow, choices: readonly [T, ...T[]] | readonly 
   return choice;
 }
 
-/** Writes labels without the end of the name. */
+/** Writes labels without the terminating root label. */
 function writeLabels(random: RandomBelow, count: number, longest: number): void {
   for (let i = 0; i < count; i++) {
     const length = 1 + random(longest);
@@ -58,7 +58,7 @@ function writeLabels(random: RandomBelow, count: number, longest: number): void 
 
 type WriteName = (random: RandomBelow) => void;
 
-/** Writes a valid name. One in eight does not exist here. */
+/** Writes a valid name. One in eight is unknown to the resolver. */
 const plainNames: readonly WriteName[] = [
   (random) => {
     const strange = random(8) === 0;
@@ -83,9 +83,9 @@ const oddNames: readonly WriteName[] = [
     writer.byte(0);
   },
   (random) => {
-    for (let i = 0; i < 60; i++) writeLabels(random, 1, 63); // 2 to 4 KB of labels without an end
+    for (let i = 0; i < 60; i++) writeLabels(random, 1, 63); // 2 to 4 KB of unterminated labels
   },
-  // Pointers to themselves, forward, to the header, to the question, in a loop of two, and truncated.
+  // Compression pointers: self, forward, into the header, to the question, two-step loop, truncated.
   () => writer.number16(0xc000 | writer.length),
   () => writer.number16(0xc000 | (writer.length + 2)),
   (random) => writer.number16(0xc000 | random(12)),
@@ -121,7 +121,7 @@ function writeQuestion(random: RandomBelow): void {
   writer.number16(random(12) === 0 ? oneOf(random, [0, 2, 3, 4, 254, 255, random(65_536)]) : 1);
 }
 
-/** Writes a damaged OPT record (RFC 6891 §6.1.2): options that are long, many, or have a wrong length. */
+/** Writes a fuzzed OPT record (RFC 6891 §6.1.2) with huge, numerous or wrong-length options. */
 function writeOpt(random: RandomBelow): void {
   if (random(10) === 0) writeName(random, 2);
   else writer.byte(0);
@@ -142,7 +142,7 @@ function writeOpt(random: RandomBelow): void {
   writer.bytes.writeUInt16BE(random(6) === 0 ? random(65_536) : length, start);
 }
 
-/** Writes a record of a random type. The length of its data may be wrong. */
+/** Writes a record of a random type, sometimes with a wrong RDLENGTH. */
 function writeRecord(random: RandomBelow): void {
   writeName(random, 2);
   writer.number16(random(3) === 0 ? random(65_536) : oneOf(random, commonTypes));
@@ -164,7 +164,7 @@ function writeHeader(random: RandomBelow, counts: readonly number[]): void {
   for (const count of counts) writer.number16(oddCount(random, count));
 }
 
-/** Changes a few bytes after the header. */
+/** Corrupts a few bytes after the header. */
 function damage(random: RandomBelow, message: Buffer): Buffer {
   for (let left = 1 + random(4); left > 0 && message.length > 12; left--) {
     const at = 12 + random(message.length - 12);
@@ -174,8 +174,8 @@ function damage(random: RandomBelow, message: Buffer): Buffer {
 }
 
 /**
- * Returns a hostile query. Its header is mostly valid. The rest has typical errors that have crashed DNS parsers: in
- * names, pointers, counts, EDNS or lengths.
+ * Generates a malicious query with a mostly valid header. The body has the kinds of errors known to crash DNS
+ * parsers: bad names, pointers, counts, EDNS options or lengths.
  */
 export function hostileQuery(random: RandomBelow): Buffer {
   writer.length = 0;
@@ -185,7 +185,7 @@ export function hostileQuery(random: RandomBelow): Buffer {
   writeHeader(random, [questions, 0, 0, records + opts]);
   for (let left = questions; left > 0 && writer.length < largestMessage; left--) {
     if (left < 600) writeQuestion(random);
-    else writer.filled(5, 0); // the name of the root, repeated
+    else writer.filled(5, 0); // repeated root name
   }
   for (let left = records; left > 0 && writer.length < largestMessage; left--) writeRecord(random);
   for (let left = opts; left > 0 && writer.length < largestMessage; left--) writeOpt(random);
@@ -195,7 +195,7 @@ export function hostileQuery(random: RandomBelow): Buffer {
 
 type WriteAnswer = (random: RandomBelow) => void;
 
-/** Writes the type, class, TTL and data length of a record after its name. */
+/** Writes the fixed fields that follow a record's name: type, class, TTL and RDLENGTH. */
 function writeFixed(random: RandomBelow, type: number, length: number): void {
   writer.number16(type);
   writer.number16(1);
@@ -204,7 +204,7 @@ function writeFixed(random: RandomBelow, type: number, length: number): void {
   writer.number16(length);
 }
 
-/** Writes records whose names point to the question's name. */
+/** Record writers. Names in the RDATA are pointers to the question name. */
 const answerRecords: readonly WriteAnswer[] = [
   (random) => {
     writeFixed(random, 1, 4);
@@ -238,7 +238,7 @@ const answerRecords: readonly WriteAnswer[] = [
   },
 ];
 
-/** Returns a hostile answer of an upstream server to `query`. The id and the question are correct. */
+/** Generates a malicious upstream response to `query`, usually with a matching ID and question. */
 function hostileAnswer(random: RandomBelow, query: Buffer): Buffer {
   writer.length = 0;
   const question = questionOf(query);
@@ -259,14 +259,14 @@ function hostileAnswer(random: RandomBelow, query: Buffer): Buffer {
   return random(3) === 0 ? damage(random, message) : message;
 }
 
-/** Returns the question of a query from the resolver. */
+/** Extracts the question section from a query sent by the resolver. */
 function questionOf(query: Buffer): Buffer {
   let at = 12;
   while ((query[at] ?? 0) !== 0) at += (query[at] ?? 0) + 1;
   return query.subarray(12, at + 5);
 }
 
-/** Returns the answers of a hostile upstream server to `query`: none, one or many. */
+/** Generates zero or more malicious upstream responses to `query`. */
 export function hostileAnswers(random: RandomBelow, query: Buffer): readonly Buffer[] {
   const kind = random(100);
   if (kind < 2) return [];

@@ -16,7 +16,7 @@ interface Rig {
   readonly counters: ReturnType<typeof newCounters>;
 }
 
-/** Runs `use` with a server that knows `web`. Checks that it counts no failure and leaks no socket. */
+/** Runs `use` with a server that resolves `web`, then checks for internal errors and socket leaks. */
 async function withServer(use: (rig: Rig) => Promise<void>): Promise<void> {
   const before = openSockets();
   const net = { id: idOf(1), name: "net" };
@@ -39,7 +39,7 @@ async function withServer(use: (rig: Rig) => Promise<void>): Promise<void> {
 }
 
 const asked = question(web);
-/** 63 labels of 63 bytes without an end. They fill the longest query that the resolver accepts. */
+/** 63 unterminated 63-byte labels, enough to fill a maximum-size query. */
 const labelsWithoutEnd = Buffer.concat(
   Array.from({ length: 63 }, () => Buffer.from(`\x3f${"x".repeat(63)}`)),
 );
@@ -48,15 +48,15 @@ const roots = (count: number) => Buffer.concat(Array.from({ length: count }, () 
 const option = (code: number, length: number) =>
   Buffer.concat([Buffer.of(0, code, length >> 8, length), Buffer.alloc(length)]);
 
-/** Messages with the response codes of their answers, or "none" if there is no answer. */
+/** Each message with its expected rcode, or "none" if it should be dropped. */
 const malformed: readonly (readonly [why: string, message: Buffer, answer: string | "none"])[] = [
   ["a pointer to itself", messageOf({ body: question(pointer(12)) }), "FORMERR"],
   ["a pointer forward", messageOf({ body: Buffer.concat([question(pointer(18)), web]) }), "FORMERR"],
   ["a pointer into the header", messageOf({ body: question(pointer(4)) }), "FORMERR"],
   ["a chain of pointers", messageOf({ body: question(chain) }), "FORMERR"],
-  ["a circle of two", messageOf({ body: question(Buffer.concat([pointer(14), pointer(12)])) }), "FORMERR"],
+  ["a pointer loop", messageOf({ body: question(Buffer.concat([pointer(14), pointer(12)])) }), "FORMERR"],
   [
-    "a pointer behind a label",
+    "a pointer after a label",
     messageOf({ body: question(Buffer.concat([Buffer.from("\x01a"), pointer(12)])) }),
     "FORMERR",
   ],
@@ -66,7 +66,7 @@ const malformed: readonly (readonly [why: string, message: Buffer, answer: strin
     messageOf({ counts: [2, 0, 0, 0], body: Buffer.concat([asked, question(pointer(21))]) }),
     "NOERROR",
   ],
-  ["labels without an end", messageOf({ body: labelsWithoutEnd }), "FORMERR"],
+  ["unterminated labels", messageOf({ body: labelsWithoutEnd }), "FORMERR"],
   ["a label of 64", messageOf({ body: question(Buffer.from(`\x40${"x".repeat(64)}\0`)) }), "FORMERR"],
   [
     "a name of 256 bytes",
@@ -79,7 +79,7 @@ const malformed: readonly (readonly [why: string, message: Buffer, answer: strin
   ],
   ["no question", messageOf({ counts: [0, 0, 0, 0], body: Buffer.alloc(0) }), "FORMERR"],
   ["a question that is not counted", messageOf({ counts: [0, 0, 0, 0] }), "FORMERR"],
-  ["a question that is not there", messageOf({ body: Buffer.alloc(0) }), "FORMERR"],
+  ["a missing question", messageOf({ body: Buffer.alloc(0) }), "FORMERR"],
   ["two questions", messageOf({ counts: [2, 0, 0, 0], body: Buffer.concat([asked, asked]) }), "NOERROR"],
   ["one of two questions", messageOf({ counts: [2, 0, 0, 0] }), "FORMERR"],
   [
@@ -135,14 +135,10 @@ const malformed: readonly (readonly [why: string, message: Buffer, answer: strin
   ["an id", messageOf({}).subarray(0, 2), "FORMERR"],
   ["a byte", Buffer.of(7), "none"],
   ["nothing", Buffer.alloc(0), "none"],
-  [
-    "bytes behind the question",
-    messageOf({ body: Buffer.concat([asked, Buffer.alloc(3000, 0xff)]) }),
-    "NOERROR",
-  ],
+  ["trailing bytes", messageOf({ body: Buffer.concat([asked, Buffer.alloc(3000, 0xff)]) }), "NOERROR"],
 ];
 
-test("each malformed message is answered correctly over UDP, and so is the next query", async () => {
+test("handles each malformed UDP message and still answers the next query", async () => {
   await withServer(async ({ udp }) => {
     for (const [why, message, code] of malformed) {
       const reply = udp.ask(message);
@@ -150,14 +146,14 @@ test("each malformed message is answered correctly over UDP, and so is the next 
       const first = decodeResponse(await reply);
       if (code === "none") {
         assert.equal(first.id, 99, why);
-        await udp.send(queryFor("web", "A", { id: 99 })); // causes an answer, for which `next` waits
+        await udp.send(queryFor("web", "A", { id: 99 })); // triggers the reply that `next` awaits
       } else assert.deepEqual([first.id, first.rcode], [message.readUInt16BE(0), code], why);
       assert.equal(decodeResponse(await next).id, 99, why);
     }
   });
 });
 
-test("malformed messages in one TCP stream are answered in order", async () => {
+test("answers malformed messages on one TCP stream in order", async () => {
   await withServer(async ({ openTcp, counters }) => {
     const client = await openTcp();
     client.socket.end(Buffer.concat(malformed.map(([, message]) => framed(message))));
@@ -170,7 +166,7 @@ test("malformed messages in one TCP stream are answered in order", async () => {
   });
 });
 
-test("64 KB of labels are truncated over UDP, and end a TCP connection", async () => {
+test("a 64 KB name gets FORMERR over UDP and closes the connection over TCP", async () => {
   await withServer(async ({ udp, openTcp, counters }) => {
     const body = Buffer.concat(Array.from({ length: 1023 }, () => Buffer.from(`\x3f${"x".repeat(63)}`)));
     const message = messageOf({ body });

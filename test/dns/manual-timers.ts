@@ -6,7 +6,7 @@ interface ManualTimer {
   readonly fire: () => void;
 }
 
-/** Timers and a clock that the test controls. */
+/** Fake timers and a fake clock, advanced manually by the test. */
 export class ManualTimers {
   readonly #running = new Set<ManualTimer>();
   #now = 0;
@@ -30,7 +30,7 @@ export class ManualTimers {
   /** Returns the current time in ms, starting from 0. */
   readonly now = (): number => this.#now;
 
-  /** Advances the clock by `ms`. Fires the timers that are due, in order. */
+  /** Advances the clock by `ms`, firing due timers in order. */
   advance(ms: number): void {
     let left = ms;
     for (;;) {

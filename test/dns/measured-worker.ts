@@ -1,4 +1,4 @@
-/** The DNS worker. It also reports its memory after a garbage collection. */
+/** A DNS worker that can also report its memory usage after garbage collection. */
 
 import { setImmediate } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
@@ -8,16 +8,16 @@ import "../../src/dns/dns-worker.ts";
 import { memoryChannel, type WorkerMemory } from "./worker-memory.ts";
 
 setFlagsFromString("--expose-gc");
-const collectGarbage = runInNewContext("gc") as () => void; // exists because of the flag
+const collectGarbage = runInNewContext("gc") as () => void; // defined by --expose-gc
 const channel = new BroadcastChannel(memoryChannel);
 channel.unref();
 channel.onmessage = async ({ data }) => {
   if (data !== "measure") return;
   for (let times = 0; times < 3; times++) {
     collectGarbage();
-    await setImmediate(); // buffers are freed in a later turn
+    await setImmediate(); // buffers are freed on a later tick
   }
-  const { heapUsed, external } = process.memoryUsage(); // of this thread
+  const { heapUsed, external } = process.memoryUsage(); // per thread
   const memory: WorkerMemory = { heapUsed, external };
   channel.postMessage(memory);
 };

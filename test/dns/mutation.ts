@@ -10,7 +10,7 @@ const seeds: readonly Buffer[] = [
   queryFor("nobody.example.org", "TXT", opt(512)),
 ];
 
-/** Returns a query with up to eight changed bytes. It may also be truncated, extended, or spliced with another query. */
+/** Returns a query with up to eight mutated bytes, sometimes also truncated, padded or spliced. */
 export function mutated(random: RandomBelow): Buffer {
   const pick = () => seeds[random(seeds.length)] ?? Buffer.alloc(0);
   let message: Buffer = Buffer.from(pick());

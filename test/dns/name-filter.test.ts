@@ -10,7 +10,7 @@ const patterns = ["*.example.org", "exact.test"];
 
 function filterWith(others: NameRules["others"], report = async () => {}) {
   const [forwarded, lookups, time]: [string[], NameLookup[], { now: number }] = [[], [], { now: 0 }];
-  const sandbox = "1".repeat(64) as Id; // 64 hexadecimal digits
+  const sandbox = "1".repeat(64) as Id; // 64 hex digits
   const filter = new NameFilter(
     {
       sandbox,
@@ -52,7 +52,7 @@ function filterWith(others: NameRules["others"], report = async () => {}) {
   return { filter, ask, forwarded, lookups, time };
 }
 
-test("only the names of the rules leave the host", async () => {
+test("forwards only names that the rules allow", async () => {
   const { ask, forwarded, lookups } = filterWith("refuse");
   const allowed = ["a.example.org", "A.b.Example.ORG", "exact.test"];
   const refused = ["example.org", "badexample.org", "a.example.org.evil.test", "a.exact.test"];
@@ -65,7 +65,7 @@ test("only the names of the rules leave the host", async () => {
   );
 });
 
-test("an answer leaves after its addresses are open, and ends before they close", async () => {
+test("holds an answer until its addresses are allowed, and caps its TTL to expire first", async () => {
   let open = () => {};
   const { ask } = filterWith(
     "refuse",
@@ -80,7 +80,7 @@ test("an answer leaves after its addresses are open, and ends before they close"
   assert.deepEqual((await answer)?.ttls, [5, 900, 5]);
 });
 
-test("other names are reported only while somebody watches", async () => {
+test("reports lookups of unmatched names only when reporting is enabled", async () => {
   for (const [others, count] of [
     ["forward", 0],
     ["forward and report", 1],
@@ -90,7 +90,7 @@ test("other names are reported only while somebody watches", async () => {
   }
 });
 
-test("some queries wait for a container's labels, and then follow its rules", async () => {
+test("queues a limited number of queries until the container's rules are known", async () => {
   const { filter, ask, forwarded } = filterWith("wait");
   const answers = Array.from({ length: 33 }, (_, at) => ask(at === 0 ? "exact.test" : "other.test"));
   assert.deepEqual([await answers[32], forwarded], [undefined, []]);
@@ -98,7 +98,7 @@ test("some queries wait for a container's labels, and then follow its rules", as
   assert.deepEqual([(await answers[0])?.rcode, (await answers[31])?.rcode], [0, 3]);
 });
 
-test("a flood of refused names is counted, and leaves room for the allowed ones", async () => {
+test("rate-limits reports of denied names without starving allowed ones", async () => {
   const { ask, lookups, time } = filterWith("refuse");
   for (let at = 0; at < 300; at++) await ask(`${at}.test`);
   assert.equal((await ask("exact.test"))?.rcode, 0);

@@ -11,7 +11,7 @@ function texts(table: NameTable, network: Id, name: string, family: Family): rea
   return table.addresses(network, name, family)?.map(addressFromBytes).sort();
 }
 
-test("a name has the addresses of all endpoints that own it", () => {
+test("a name resolves to the addresses of every endpoint that publishes it", () => {
   const table = new NameTable();
   table.publish(net1, web1, { names: ["Web", "first"], addresses: addresses("10.0.0.1", "fd00::1") });
   table.publish(net1, web2, { names: ["web"], addresses: addresses("10.0.0.2") });
@@ -29,7 +29,7 @@ test("a name has the addresses of all endpoints that own it", () => {
   assert.deepEqual(table.size, { networks: 0, endpoints: 0 });
 });
 
-test("publish replaces the endpoint's former names and addresses", () => {
+test("publish replaces the endpoint's previous names and addresses", () => {
   const table = new NameTable();
   table.publish(net1, web1, { names: ["old", "kept"], addresses: addresses("10.0.0.1") });
   table.publish(net1, web1, { names: ["kept", "new"], addresses: addresses("10.0.0.9") });
@@ -40,7 +40,7 @@ test("publish replaces the endpoint's former names and addresses", () => {
   assert.equal(table.nameOf(net1, parseAddress("10.0.0.9")), "kept");
 });
 
-test("nameOf returns the first name of the first endpoint with a name", () => {
+test("nameOf returns the first valid name of the first named endpoint", () => {
   const table = new NameTable();
   const shared = addresses("10.0.0.1");
   table.publish(net1, web1, { names: [], addresses: shared });
@@ -51,7 +51,7 @@ test("nameOf returns the first name of the first endpoint with a name", () => {
   assert.equal(table.nameOf(net2, parseAddress("10.0.0.1")), undefined);
 });
 
-test("a name without addresses exists, and shared addresses are listed once", () => {
+test("keeps a name that has no addresses and deduplicates shared addresses", () => {
   const table = new NameTable();
   table.publish(net1, web1, { names: ["bare"], addresses: [] });
   assert.deepEqual(texts(table, net1, "bare", 4), []);
@@ -63,7 +63,7 @@ test("a name without addresses exists, and shared addresses are listed once", ()
   assert.deepEqual(texts(table, net1, "vip", 4), ["10.0.0.1"]);
 });
 
-/** A simple implementation to compare the table with: a list of all endpoints. */
+/** A naive reference implementation: a flat list of all endpoints. */
 class Model {
   readonly #all = new Map<string, { network: Id; publication: Publication }>();
 
@@ -92,7 +92,7 @@ class Model {
   }
 }
 
-test("the table gives the same results as a simple implementation", () => {
+test("the name table matches a naive reference implementation", () => {
   const names = ["a", "A", "b", "a.b", "C"];
   const all = addresses("10.0.0.1", "10.0.0.2", "fd00::1", "fd00::2");
   const [networks, endpoints] = [

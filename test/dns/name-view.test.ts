@@ -29,26 +29,26 @@ function texts(view: NameView, name: string, family: Family): readonly string[] 
   return view.addresses(name, family)?.map(addressFromBytes);
 }
 
-test("a name is looked up as a whole first, then as <name>.<network>", () => {
+test("tries an exact match first, then <name>.<network>", () => {
   const view = createView(filled(), { networks: [front, back, end] });
   const table: readonly (readonly [name: string, v4: readonly string[] | undefined, why: string])[] = [
     ["web", ["10.1.0.1"], "the first network that has it"],
     ["web.back.end", ["10.2.0.1"], "scoped, and the network's name has capitals and a dot"],
     ["web.front", ["10.1.0.1"], "scoped to the first"],
-    ["front-only.back.end", undefined, "scoped to a network that has it not"],
-    ["whole.front", ["10.2.0.2"], "a name with a dot goes before a scope"],
-    ["db.back.end", ["10.3.0.1"], "db.back in end goes before db in back.end"],
-    ["db.back", ["10.3.0.1"], "whole in a later network"],
-    ["only.back.end", [], "known in end without the family: not looked for further"],
+    ["front-only.back.end", undefined, "scoped to a network without that name"],
+    ["whole.front", ["10.2.0.2"], "an exact match beats a scoped one"],
+    ["db.back.end", ["10.3.0.1"], "db.back in end beats db in back.end"],
+    ["db.back", ["10.3.0.1"], "exact match in a later network"],
+    ["only.back.end", [], "an IPv6-only match stops the search"],
     ["secret", undefined, "a network that is not in the view"],
     ["secret.hidden", undefined, "scoped to it"],
     ["web.back.end.weft.internal", ["10.2.0.1"], "a full name"],
     ["whole.front.weft.internal", ["10.1.0.2"], "a full name is always scoped"],
     ["db.back.end.weft.internal", ["10.2.0.3"], "db.back in end cannot take a full name of back.end"],
-    ["gone.back.end.weft.internal", undefined, "nor one that back.end lacks"],
+    ["gone.back.end.weft.internal", undefined, "even if back.end has no such name"],
     ["web.weft.internal", undefined, "a full name needs its network"],
     ["secret.hidden.weft.internal", undefined, "the full name in a network that is not in the view"],
-    ["front", undefined, "a network is no name"],
+    ["front", undefined, "a bare network name"],
     [".front", undefined, "nothing before the scope"],
     ["xfront", undefined, "no dot before the scope"],
     ["", undefined, "the root"],
@@ -56,7 +56,7 @@ test("a name is looked up as a whole first, then as <name>.<network>", () => {
   for (const [name, v4, why] of table) assert.deepEqual(texts(view, name, 4), v4, `${name}: ${why}`);
 });
 
-test("an address of a family that the first network lacks is found in a later network", () => {
+test("falls back to a later network if the first has no address of the requested family", () => {
   const view = createView(filled(), { networks: [front, back] });
   assert.deepEqual(texts(view, "web", 6), ["fd02::1"]);
   assert.deepEqual(texts(view, "front-only", 6), []);
@@ -67,7 +67,7 @@ test("the first network with an address wins", () => {
   assert.deepEqual(texts(view, "web", 4), ["10.2.0.1"]);
 });
 
-test("<name>.<network> searches all networks with the same name", () => {
+test("<name>.<network> searches every network with that name", () => {
   const table = filled();
   const twin = { id: idOf(5), name: "front" };
   table.publish(twin.id, idOf(20), { names: ["web", "twin"], addresses: addresses("10.5.0.1", "fd05::1") });
@@ -78,14 +78,14 @@ test("<name>.<network> searches all networks with the same name", () => {
   assert.deepEqual(texts(view, "twin.front", 4), ["10.5.0.1"]);
 });
 
-test("pointers come from the first network that knows the address", () => {
+test("PTR records come from the first network that has the address", () => {
   const view = createView(filled(), { networks: [front, back] });
   assert.deepEqual(view.pointers(parseAddress("10.2.0.1")), ["web.Back.End", "web"]);
   assert.deepEqual(view.pointers(parseAddress("fd02::1")), ["web.Back.End", "web"]);
   assert.deepEqual(view.pointers(parseAddress("10.4.0.1")), []);
 });
 
-test("a link hides the same name in a network, and only its own sandbox sees it", () => {
+test("a link alias shadows a network name only for its own sandbox", () => {
   const table = filled();
   const networks = [front, back];
   const links = [
@@ -102,28 +102,32 @@ test("a link hides the same name in a network, and only its own sandbox sees it"
     ["db", ["10.1.0.1"], "before the name in a later network"],
     ["db.front", ["10.1.0.1"], "scoped to the link's network"],
     ["db.back.end", ["10.2.0.3"], "scoped to another: the name there"],
-    ["web", ["10.2.0.2"], "a link in a later network goes before a name in an earlier one"],
+    ["web", ["10.2.0.2"], "a link in a later network beats a name in an earlier one"],
     ["web.front", ["10.1.0.1"], "scoped away from the link"],
-    ["gone", undefined, "a name that nobody bears"],
+    ["gone", undefined, "a missing link target"],
     ["elsewhere", undefined, "a network that is not in the view"],
-    ["front-only", ["10.1.0.1"], "names as ever"],
-    ["whole", ["10.1.0.2"], "the name itself, for nobody can bear what its link leads to"],
+    ["front-only", ["10.1.0.1"], "other names are unaffected"],
+    ["whole", ["10.1.0.2"], "a link with an invalid target is ignored"],
     ["second", undefined, "a link to a link"],
   ];
   for (const [name, v4, why] of cases) assert.deepEqual(texts(view, name, 4), v4, `${name}: ${why}`);
-  assert.deepEqual(texts(view, "web", 6), [], "the name's own addresses are hidden");
-  assert.deepEqual(texts(createView(table, { networks }), "db", 4), ["10.2.0.3"], "another sandbox");
+  assert.deepEqual(texts(view, "web", 6), [], "the shadowed name's addresses are hidden");
+  assert.deepEqual(
+    texts(createView(table, { networks }), "db", 4),
+    ["10.2.0.3"],
+    "other sandboxes are unaffected",
+  );
   table.withdraw(front.id, idOf(11));
   assert.deepEqual(
     texts(view, "db", 4),
     ["10.2.0.3"],
-    "the network's own db, while nobody bears the link's name",
+    "falls back to the network's db while the link target is missing",
   );
   table.publish(front.id, idOf(31), { names: ["front-only"], addresses: addresses("10.1.0.9") });
-  assert.deepEqual(texts(view, "db", 4), ["10.1.0.9"], "another endpoint that bears the name");
+  assert.deepEqual(texts(view, "db", 4), ["10.1.0.9"], "follows the link target to a new endpoint");
 });
 
-test("a link to addresses hides the same name everywhere, also if it has no address of the family", () => {
+test("a static address alias shadows the name even for the other address family", () => {
   const links = addresses("192.0.2.1", "192.0.2.2").map((address) => ({ alias: "Web", address }));
   const view = createView(filled(), {
     networks: [back],
@@ -136,7 +140,7 @@ test("a link to addresses hides the same name everywhere, also if it has no addr
   assert.equal(texts(view, "seven", 6), undefined);
 });
 
-test("the link in the first network wins if several links have the same alias", () => {
+test("the first network wins when several links share an alias", () => {
   const table = filled();
   const links = [
     { alias: "x", network: back.id, name: "web" },
@@ -144,7 +148,7 @@ test("the link in the first network wins if several links have the same alias", 
   ];
   const view = createView(table, { networks: [front, back], links });
   assert.deepEqual(texts(view, "x", 4), ["10.1.0.1"]);
-  assert.deepEqual(texts(view, "x", 6), ["fd02::1"], "the first with an address of the family");
+  assert.deepEqual(texts(view, "x", 6), ["fd02::1"], "the first link with an IPv6 address wins");
 });
 
 test("underNetwork matches a network's name and its subdomains", () => {
@@ -157,7 +161,7 @@ test("underNetwork matches a network's name and its subdomains", () => {
   }
 });
 
-test("names with several dots are split like in a simple implementation", () => {
+test("splits multi-label names the same way as a reference implementation", () => {
   const names = ["a", "b", "a.b", "b.a", "a.b.a"];
   const networks = names.map((name, i) => ({ id: idOf(i), name }));
   const entry = fc.record({ at: fc.nat(networks.length - 1), name: fc.constantFrom(...names) });
@@ -195,7 +199,7 @@ function plainRule(
   return undefined;
 }
 
-test("a service's name wins over each name of a container, also if the service has no address", () => {
+test("a service name takes precedence over container names even if the service has no address", () => {
   const table = new NameTable();
   const asked = ["api", "api.end", "tasks.api", "tasks.api.end"];
   const names = [...asked, "API.", "free"];
@@ -216,13 +220,13 @@ test("a service's name wins over each name of a container, also if the service h
   assert.deepEqual(
     texts(createView(table, { networks: [front] }), "api", 4),
     ["10.6.6.6"],
-    "nor is this sandbox",
+    "the sandbox is not on the service's network",
   );
   for (const service of [21, 22]) table.withdraw(end.id, idOf(service));
   assert.deepEqual(answers(4), Array(4).fill(["10.6.6.6"]));
 });
 
-test("a container finds its own stack's service first, whatever the order of its networks", () => {
+test("prefers a service in the container's own stack regardless of network order", () => {
   const table = new NameTable();
   const serve = (number: number, stack: string, network: typeof front, ...vips: string[]) =>
     table.publish(network.id, idOf(number), {
@@ -258,7 +262,7 @@ test("a container finds its own stack's service first, whatever the order of its
   assert.deepEqual(texts(createView(table, { networks: [front], stacks: ["shop"] }), "db", 4), ["10.1.0.1"]);
 });
 
-test("a service's own name wins over the aliases of other services, except within their stack", () => {
+test("a service name takes precedence over other services' aliases, except within their stack", () => {
   const table = new NameTable();
   const serve = (
     number: number,

@@ -5,7 +5,7 @@ import { encodeName, nameKey, readName, skipName } from "../../src/dns/name.ts";
 
 const long = (labels: number, last = 0) => `${`${"a".repeat(63)}.`.repeat(labels)}${"b".repeat(last)}`;
 
-test("the key of a name is in lower case and has no final dot", () => {
+test("nameKey lowercases a name and strips the trailing dot", () => {
   const table: readonly (readonly [text: string, key: string | undefined])[] = [
     ["web", "web"],
     ["Web.My_Net", "web.my_net"],
@@ -27,7 +27,7 @@ test("the key of a name is in lower case and has no final dot", () => {
   }
 });
 
-test("readName refuses invalid names", () => {
+test("readName rejects invalid names", () => {
   const table: readonly (readonly [hex: string, why: string])[] = [
     ["", "nothing there"],
     ["0361", "ends inside a label"],
@@ -58,7 +58,7 @@ test("skipName returns the offset after the root label or a pointer", () => {
   assert.equal(skipName(Buffer.from("41", "hex"), 0), undefined);
 });
 
-test("readName can read every result of encodeName", () => {
+test("names round-trip through encodeName and readName", () => {
   const label = fc.stringMatching(/^[a-zA-Z0-9_-]{1,63}$/);
   fc.assert(
     fc.property(fc.array(label, { minLength: 1, maxLength: 4 }), (labels) => {

@@ -5,7 +5,7 @@ import type { TestNetns } from "../netns-fixture.ts";
 import { queryFor } from "./samples.ts";
 import { resolver } from "./sandbox-client.ts";
 
-/** Queries the resolver of `netns` for `web` from another loopback address. */
+/** Queries the resolver in `netns` for `web` from the given loopback source address. */
 export async function askFrom(netns: TestNetns, address: string): Promise<Buffer> {
   const fd = inNetnsAt(netns.path, () => sys.socket(sys.AF_INET, sys.SOCK_DGRAM | sys.SOCK_NONBLOCK, 0));
   try {
@@ -14,7 +14,7 @@ export async function askFrom(netns: TestNetns, address: string): Promise<Buffer
     sys.send(fd, queryFor("web"), "send", "resolver");
     const buffer = Buffer.alloc(512);
     let length: number | undefined;
-    await until(`an answer to ${address}`, () => {
+    await until(`a response to ${address}`, () => {
       length = sys.recvNow(fd, buffer, "answer");
       return length !== undefined;
     });
@@ -24,7 +24,7 @@ export async function askFrom(netns: TestNetns, address: string): Promise<Buffer
   }
 }
 
-/** Sends datagrams with forged source addresses to the resolver of `netns`. */
+/** Returns a function that sends datagrams with spoofed sources to the resolver in `netns`. */
 export function forger(netns: TestNetns) {
   const IPPROTO_RAW = 255; // the sender writes the IP header
   const fd = inNetnsAt(netns.path, () => sys.socket(sys.AF_INET, sys.SOCK_RAW, IPPROTO_RAW));
@@ -43,7 +43,7 @@ export function forger(netns: TestNetns) {
   return Object.assign(send, { close: () => sys.close(fd) });
 }
 
-/** struct sockaddr_in. */
+/** Encodes a struct sockaddr_in. */
 function ipv4Sockaddr(address: string, port: number): Buffer {
   const bytes = Buffer.alloc(16);
   bytes.writeUInt16LE(sys.AF_INET, 0);

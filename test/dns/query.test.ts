@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { parseQuery } from "../../src/dns/query.ts";
 import { opt, queryFor } from "./samples.ts";
 
-/** Encodes a message with id 1, these record counts, and `rest` after the header. */
+/** Encodes a message with ID 1, the given record counts and `rest` (hex) as its body. */
 function message(flags: number, counts: readonly number[], rest: string): Buffer {
   const header = Buffer.alloc(12);
   for (const [i, value] of [1, flags, ...counts].entries()) header.writeUInt16BE(value, 2 * i);
@@ -14,7 +14,7 @@ const question = "03776562 00 0001 0001";
 const optRecord = "00 0029 04d0 00000000 0000";
 const aRecord = "c00c 0001 0001 00000000 0004 0a000001";
 
-test("parseQuery drops, refuses or accepts messages", () => {
+test("parseQuery classifies each message as dropped, rejected or accepted", () => {
   const table: readonly (readonly [bytes: Buffer, outcome: string | number, why: string])[] = [
     [Buffer.alloc(0), "drop", "nothing"],
     [Buffer.of(1), "drop", "no id"],
@@ -31,7 +31,7 @@ test("parseQuery drops, refuses or accepts messages", () => {
     [message(0x0100, [1, 0, 0, 0], "03776562 00 0001 0003"), 5, "class CH"],
     [message(0x0100, [1, 0, 0, 0], "03776562 00 0001 00ff"), 5, "class ANY"],
     [message(0x0100, [1, 0, 0, 0], question), "answer", "a plain query"],
-    [message(0x0100, [1, 0, 0, 0], `${question} ffff`), "answer", "bytes behind the query"],
+    [message(0x0100, [1, 0, 0, 0], `${question} ffff`), "answer", "trailing bytes"],
     [message(0x0100, [2, 0, 0, 0], `${question} ${question}`), "answer", "two questions"],
     [message(0x0100, [2, 0, 0, 0], question), 1, "a second question that is not there"],
     [message(0x0100, [1, 1, 0, 0], `${question} ${aRecord}`), "answer", "a record in a query"],
@@ -50,7 +50,7 @@ test("parseQuery drops, refuses or accepts messages", () => {
   }
 });
 
-test("the question keeps its spelling, and its key is in lower case", () => {
+test("preserves the question's original case and lowercases its lookup key", () => {
   const incoming = parseQuery(queryFor("WeB.Example", "AAAA", opt(1400, { flags: 0x8000 })));
   assert.equal(incoming.kind, "answer");
   if (incoming.kind !== "answer") return;

@@ -11,28 +11,27 @@ import { addresses, idOf } from "./samples.ts";
 import { SandboxClient } from "./sandbox-client.ts";
 import { measuredWorker } from "./worker-memory.ts";
 
-/** The network of the sandboxes. */
+/** The network that all the sandboxes share. */
 const net = { id: idOf(1), name: "net" };
 
 /** A host with three sandboxes and their resolvers. */
 export interface ResolverRig {
   readonly service: DnsService;
-  /** A well-behaved client. It must get an answer to each query. */
+  /** A well-behaved client. Every query it sends must be answered. */
   readonly calm: SandboxClient;
-  /** The namespaces of the attackers. */
+  /** The attackers' namespaces. */
   readonly red: TestNetns;
   readonly blue: TestNetns;
   readonly ids: Readonly<Record<"calm" | "red" | "blue", Id>>;
 }
 
-/** The address of all names below `good.test`, which the upstream server of {@link withResolvers} always answers. */
+/** The address that the {@link withResolvers} upstream returns for any name under `good.test`. */
 export const goodAddress = "192.0.2.77";
 
 /**
- * Runs `use` with a service whose worker reports its memory, see measureMemory. All three sandboxes see the names `web`,
- * `many` (300 addresses) and `huge` (6,000 addresses). They share an upstream server, which answers queries for other
- * names than those below `good.test` with `answering`. Fails if the service crashes, counts a failure, or leaks a
- * descriptor.
+ * Runs `use` with a DNS service whose worker supports measureMemory. All three sandboxes resolve `web`,
+ * `many` (300 addresses) and `huge` (6,000 addresses). Their shared upstream passes queries outside
+ * `good.test` to `answering`. Fails if the service crashes, records an internal error or leaks a descriptor.
  */
 export async function withResolvers(
   answering: Answering,

@@ -30,8 +30,8 @@ function told(resolution: Resolution, type: Type): string {
   return [resolution.rcode, ...records].join(" ");
 }
 
-test("queries for known names are answered, without records if there are none of the type", () => {
-  const cases: readonly (readonly [name: string, type: Type, told: string])[] = [
+test("answers known names, with NODATA if there is no record of the requested type", () => {
+  const cases: readonly (readonly [name: string, type: Type, expected: string])[] = [
     ["web", "A", "0 10.0.0.1"],
     ["web", "AAAA", "0 fd00::1"],
     ["www.net", "A", "0 10.0.0.1"],
@@ -76,7 +76,7 @@ test("queries for known names are answered, without records if there are none of
   }
 });
 
-test("without upstream servers, unknown names get NXDOMAIN if only weft could know them, otherwise SERVFAIL", () => {
+test("with no upstreams, returns NXDOMAIN for unknown local names and SERVFAIL for external ones", () => {
   const cases: readonly (readonly [name: string, rcode: number])[] = [
     ["nobody", 3],
     ["nobody.net", 3],
@@ -97,7 +97,7 @@ test("answers are authoritative, except SERVFAIL", () => {
   assert.equal(resolveUnknown("example.org", view).authoritative, false);
 });
 
-test("a PTR answer omits the network's name if the name would be too long", () => {
+test("a PTR answer omits the network suffix if the name would be too long", () => {
   const long = { id: idOf(2), name: `${"n".repeat(60)}.`.repeat(3).slice(0, -1) };
   const name = `${"c".repeat(60)}.${"c".repeat(20)}`;
   table.publish(long.id, idOf(21), { names: [name], addresses: addresses("10.9.0.1") });
@@ -106,7 +106,7 @@ test("a PTR answer omits the network's name if the name would be too long", () =
   assert.equal(told(resolution, "PTR"), `0 ${name}`);
 });
 
-test("answers have all addresses in random order", () => {
+test("returns all addresses in random order", () => {
   const many = new NameTable();
   const texts = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"];
   many.publish(net.id, idOf(11), { names: ["many"], addresses: addresses(...texts) });

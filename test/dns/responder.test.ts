@@ -31,7 +31,7 @@ async function ask(message: Buffer, transport: Transport = "udp") {
   return decodeResponse(await responder().respond(message, transport));
 }
 
-test("an answer repeats the id, the question, RD and CD, and sets QR, RA and AA", async () => {
+test("a response echoes the ID, question, RD and CD, and sets QR, RA and AA", async () => {
   const response = await ask(queryFor("wEb.NeT", "A", { flags: 0x0110 }));
   assert.equal(response.id, 4711);
   assert.equal(response.rcode, "NOERROR");
@@ -75,7 +75,7 @@ test("each kind of query gets the right response code and records", async () => 
   }
 });
 
-test("answers are truncated to the size that the client accepts", async () => {
+test("truncates responses to the client's size limit", async () => {
   const record = 16;
   const plain = 12 + 10;
   const table: readonly (readonly [
@@ -103,7 +103,7 @@ test("answers are truncated to the size that the client accepts", async () => {
   }
 });
 
-test("the OPT record of an answer has weft's size, the client's DO bit and no options", async () => {
+test("the response's OPT record has weft's payload size, the client's DO bit and no options", async () => {
   const response = await ask(queryFor("web", "A", opt(4096, { flags: 0x8000 })));
   const [echoed] = response.additionals ?? [];
   assert.equal(echoed?.type, "OPT");
@@ -114,7 +114,7 @@ test("the OPT record of an answer has weft's size, the client's DO bit and no op
   assert.deepEqual(echoed.options, []);
 });
 
-test("refusals repeat the readable parts of the query", async () => {
+test("error responses echo whatever could be parsed from the query", async () => {
   const badVersion = await ask(queryFor("web", "A", opt(4096, { ednsVersion: 1 })));
   const [echoed] = badVersion.additionals ?? [];
   assert.equal(echoed?.type === "OPT" && echoed.extendedRcode, 1);
@@ -134,7 +134,7 @@ test("refusals repeat the readable parts of the query", async () => {
   assert.equal(empty.id, 4711);
 });
 
-test("only the first question is answered and repeated", async () => {
+test("answers and echoes only the first question", async () => {
   const questions = [
     { name: "web", type: "A" as const },
     { name: "many", type: "A" as const },
@@ -158,7 +158,7 @@ test("only queries for unknown names are forwarded", async () => {
   assert.deepEqual([counters.tcpMessages, counters.udpMessages, counters.replies[0]], [1, 1, 2]);
 });
 
-test("an unknown name is forwarded, with or without a dot", async () => {
+test("forwards unknown names, including single-label ones", async () => {
   const forward: Forward = () => Buffer.from([1, 2, 0x81, 0x85]);
   const types: readonly RecordType[] = ["A", "AAAA", "MX"];
   for (const name of ["printer", "printer.org", "."])
@@ -168,7 +168,7 @@ test("an unknown name is forwarded, with or without a dot", async () => {
     }
 });
 
-test("an exception is answered with SERVFAIL and counted", async () => {
+test("returns SERVFAIL and counts a failure when forwarding throws", async () => {
   const broken: readonly Forward[] = [
     () => Promise.reject(new Error("later")),
     () => {
@@ -182,7 +182,7 @@ test("an exception is answered with SERVFAIL and counted", async () => {
   }
 });
 
-test("responses and messages without an id are dropped", () => {
+test("drops responses and messages too short to contain an ID", () => {
   const { respond, counters } = responder();
   const response = queryFor("web");
   response.writeUInt16BE(0x8180, 2);
@@ -192,7 +192,7 @@ test("responses and messages without an id are dropped", () => {
   assert.equal(counters.dropped, 3);
 });
 
-test("answers repeat the spelling of the name", () => {
+test("responses preserve the case of the query name", () => {
   const label = fc.stringMatching(/^[!-~]{1,20}$/).filter((text) => !/[.]/.test(text));
   const type = fc.constantFrom<RecordType>("A", "AAAA", "PTR", "MX", "TXT", "SRV", "NS", "SOA");
   const { respond } = responder();
@@ -208,7 +208,7 @@ test("answers repeat the spelling of the name", () => {
   );
 });
 
-test("20,000 damaged messages get well-formed answers or none", () => {
+test("20,000 corrupted messages each get a well-formed response or none", () => {
   const { respond, counters } = responder();
   const random = seeded(20_251);
   for (let i = 0; i < 20_000; i++) {

@@ -13,13 +13,13 @@ const [sandbox, other, endpoint, gone] = [idOf(101), idOf(102), idOf(11), idOf(1
 const net = { id: idOf(1), name: "net" };
 const fragile = new URL("./fragile-worker.js", import.meta.url);
 
-/** A resolver with services that the test can crash, and with a clock that the test controls. */
+/** A resolver with a fake clock and workers that the test can crash. */
 class Rig {
   readonly timers = new ManualTimers();
   readonly services: DnsService[] = [];
   readonly events: string[] = [];
   readonly resolver: RestartingResolver;
-  /** The UDP port of each sandbox's current sockets. */
+  /** Each sandbox's current UDP port. */
   readonly ports = new Map<string, number>();
   /** If set, starting a service throws this error. */
   startError: Error | undefined;
@@ -38,7 +38,7 @@ class Rig {
     this.resolver.events.subscribe(({ error }) => this.events.push(error.message));
   }
 
-  /** Returns a function that opens new sockets for `who`. */
+  /** Returns a function that opens new sockets for sandbox `who`. */
   open(who: string) {
     return () => {
       const pair = boundPair();
@@ -57,7 +57,7 @@ class Rig {
     await crashed;
   }
 
-  /** Resolves at the next crash. */
+  /** Resolves on the next crash. */
   crashed(): Promise<void> {
     const awake = setInterval(() => {}, 1000); // the thread alone does not keep the process alive
     return new Promise((resolve) => {
@@ -77,7 +77,7 @@ class Rig {
   }
 }
 
-/** Runs `use` with a resolver and checks that no descriptor leaks. */
+/** Runs `use` with a resolver and checks for file descriptor leaks. */
 async function withResolver(use: (rig: Rig) => Promise<void>, worker?: URL): Promise<void> {
   const before = openFdCount();
   const rig = new Rig(worker);
@@ -91,7 +91,7 @@ async function withResolver(use: (rig: Rig) => Promise<void>, worker?: URL): Pro
 
 const webAt = (...texts: readonly string[]) => ({ names: ["web"], addresses: addresses(...texts) });
 
-test("after a crash, a new service answers the same names to the same sandboxes", () =>
+test("restores all names and sandboxes after a worker crash", () =>
   withResolver(async (rig) => {
     const { resolver, timers } = rig;
     resolver.publish(net.id, endpoint, webAt("10.0.0.9"));
@@ -118,7 +118,7 @@ test("after a crash, a new service answers the same names to the same sandboxes"
     await resolver.serve(sandbox, rig.open(sandbox));
   }));
 
-test("changes and calls without a running service are handled by the next one", () =>
+test("replays updates and calls made while the worker was down", () =>
   withResolver(async (rig) => {
     const { resolver, timers } = rig;
     await resolver.flush();
@@ -137,7 +137,7 @@ test("changes and calls without a running service are handled by the next one", 
     assert.equal((await rig.ask(other, "web")).rcode, "NXDOMAIN");
   }));
 
-test("the delay before a restart grows with each crash, until a service has run for a minute", () =>
+test("backs off between restarts and resets after a minute of uptime", () =>
   withResolver(async (rig) => {
     const { timers, services } = rig;
     const waits: number[] = [];
@@ -153,7 +153,7 @@ test("the delay before a restart grows with each crash, until a service has run 
     assert.equal(timers.running, 0);
   }));
 
-test("a call that crashes two services is rejected", () =>
+test("rejects a call that crashes the worker twice", () =>
   withResolver(
     async (rig) => {
       const call = assert.rejects(
@@ -168,7 +168,7 @@ test("a call that crashes two services is rejected", () =>
     new URL("./crashing-worker.js", import.meta.url),
   ));
 
-test("calls are rejected if the next service cannot start, and the start is repeated", () =>
+test("rejects calls and keeps retrying if the worker fails to restart", () =>
   withResolver(async (rig) => {
     const { resolver, timers } = rig;
     timers.advance(60_000);
@@ -188,7 +188,7 @@ test("calls are rejected if the next service cannot start, and the start is repe
     assert.equal(rig.services.length, 2);
   }));
 
-test("calls are rejected if the worker program does not exist, and the start is repeated", () =>
+test("rejects calls and keeps retrying if the worker script is missing", () =>
   withResolver(
     async (rig) => {
       const flushed = assert.rejects(rig.resolver.flush(), (error) => isWeftError(error, "INTERNAL"));
@@ -200,7 +200,7 @@ test("calls are rejected if the worker program does not exist, and the start is 
     new URL("./no-such-worker.js", import.meta.url),
   ));
 
-test("a sandbox that cannot be served again after a crash is reported and retried", () =>
+test("reports and retries a sandbox whose sockets cannot be reopened after a crash", () =>
   withResolver(async (rig) => {
     const { resolver, timers } = rig;
     let opens = true;
@@ -233,7 +233,7 @@ test("a sandbox that cannot be served again after a crash is reported and retrie
     assert.equal(timers.running, 0);
   }));
 
-test("close without a running service rejects waiting calls and prevents the restart", async () => {
+test("closing while the worker is down rejects pending calls and cancels the restart", async () => {
   const before = openFdCount();
   const rig = new Rig();
   await rig.resolver.serve(sandbox, rig.open(sandbox));

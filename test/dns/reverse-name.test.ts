@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { addressFromBytes, reverseName } from "../../src/core/index.ts";
 import { addressOfReverseName, isPrivateReverseName } from "../../src/dns/reverse-name.ts";
 
-test("a reverse name is converted back to its address", () => {
+test("converts a reverse DNS name back to its address", () => {
   const bytes = fc.constantFrom(4, 16).chain((n) => fc.uint8Array({ minLength: n, maxLength: n }));
   fc.assert(
     fc.property(bytes, (value) => {
@@ -14,7 +14,7 @@ test("a reverse name is converted back to its address", () => {
   );
 });
 
-test("other names have no address", () => {
+test("returns no address for a malformed reverse name", () => {
   const names = [
     "in-addr.arpa",
     "1.in-addr.arpa",

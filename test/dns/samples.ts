@@ -10,17 +10,16 @@ import { type Id, type IpAddress, newId, parseAddress } from "../../src/core/ind
 
 export { seededBelow as seeded } from "../seeded-random.ts";
 
-/** Returns an id that ends with the hexadecimal digits of `n`. */
+/** Returns `n` as a zero-padded hex ID. */
 export function idOf(n: number): Id {
   return newId({ bytes: () => Buffer.from(n.toString(16).padStart(64, "0"), "hex") });
 }
 
-/** Parses addresses. */
 export function addresses(...texts: readonly string[]): readonly IpAddress[] {
   return texts.map(parseAddress);
 }
 
-/** Encodes a query like that of a stub resolver. */
+/** Encodes a query as a stub resolver would. */
 export function queryFor(name: string, type: RecordType = "A", more: Packet = {}): Buffer {
   return encode({ type: "query", id: 4711, flags: RECURSION_DESIRED, questions: [{ name, type }], ...more });
 }
@@ -31,7 +30,7 @@ export function opt(udpPayloadSize: number, more: { flags?: number; ednsVersion?
   return { additionals: [{ type: "OPT", name: ".", ...record, ...more }] };
 }
 
-/** A decoded response. The types of dns-packet lack `rcode`, the name of the response code. */
+/** A decoded response. Adds `rcode`, which is missing from the dns-packet typings. */
 export type DecodedResponse = DecodedPacket & { readonly rcode: string };
 
 /** Decodes a response with dns-packet. */
@@ -40,7 +39,7 @@ export function decodeResponse(reply: Uint8Array | undefined): DecodedResponse {
   return decode(Buffer.from(reply)) as DecodedResponse; // decode() sets rcode
 }
 
-/** Returns the data of all answers, sorted. */
+/** Returns the sorted data of all answer records. */
 export function dataOf(response: DecodedPacket): readonly string[] {
   return (response.answers ?? []).map((answer) => ("data" in answer ? String(answer.data) : "")).sort();
 }

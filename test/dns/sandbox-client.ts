@@ -9,10 +9,10 @@ import type { TestNetns } from "../netns-fixture.ts";
 import { framed, TcpClient } from "./clients.ts";
 import { type DecodedResponse, dataOf, decodeResponse, queryFor } from "./samples.ts";
 
-/** The resolver's address in every sandbox of these tests. */
+/** The resolver address in every test sandbox. */
 export const resolver: Peer = { address: parseAddress("127.0.0.11"), port: 61_053 };
 
-/** How long to wait for an answer before a test fails, in ms. */
+/** How long to wait for a response before failing the test. */
 const patienceMs = 10_000;
 
 /** Opens a TCP connection to the resolver in a network namespace. */
@@ -26,7 +26,7 @@ export function openTcpIn(netns: TestNetns): Promise<TcpClient> {
   return client;
 }
 
-/** A well-behaved client in a network namespace. It sends one query at a time and requires an answer to each. */
+/** A well-behaved client in a namespace. Sends one query at a time and expects a response to each. */
 export class SandboxClient {
   readonly #netns: TestNetns;
   readonly #fd: number;
@@ -42,12 +42,12 @@ export class SandboxClient {
     this.#socket.bind({ fd: this.#fd, exclusive: true });
   }
 
-  /** Sends a query over UDP once. Rejects if there is no answer. */
+  /** Sends one UDP query with no retries. Rejects on timeout. */
   async ask(name: string, type: RecordType = "A"): Promise<DecodedResponse> {
     const id = ++this.#lastId & 0xffff;
     const answer = once(this.#socket, "message", { signal: AbortSignal.timeout(patienceMs) });
     sendDatagram(this.#fd, queryFor(name, type, { id })); // Node does not know that the socket is connected
-    const [reply] = (await answer) as [Buffer]; // the arguments of Node's event
+    const [reply] = (await answer) as [Buffer]; // the "message" event arguments
     const response = decodeResponse(reply);
     assert.equal(response.id, id);
     this.answered++;
@@ -69,7 +69,7 @@ export class SandboxClient {
     }
   }
 
-  /** Queries a name of the sandbox's network over UDP and TCP, and a name that is forwarded. */
+  /** Checks that a local name resolves over UDP and TCP, and that a forwarded name resolves. */
   async askAround(forwarded: string, address: string): Promise<void> {
     assert.deepEqual(dataOf(await this.ask("web")), ["10.0.0.1"]);
     assert.deepEqual(dataOf(await this.askByTcp("web")), ["10.0.0.1"]);

@@ -11,7 +11,7 @@ import { boundPair, boundTcp, boundUdp, openFdCount, openSockets } from "./bound
 import { framed, TcpClient, UdpClient } from "./clients.ts";
 import { ManualTimers } from "./manual-timers.ts";
 
-/** Answers a message with its bytes in reverse order. Does not answer empty messages. */
+/** Responds with the message's bytes reversed. Ignores empty messages. */
 const reverse: Respond = (message) => (message.length === 0 ? undefined : Buffer.from(message).reverse());
 
 interface Rig {
@@ -21,7 +21,7 @@ interface Rig {
   readonly timers: ManualTimers;
 }
 
-/** Runs `use` with a server and checks that no socket leaks. */
+/** Runs `use` with a server and checks for socket leaks. */
 async function serving(respond: Respond, limits: Partial<TcpLimits>, use: (rig: Rig) => Promise<void>) {
   const before = openSockets();
   const { fds, udpPort, tcpPort } = boundPair();
@@ -39,7 +39,7 @@ async function serving(respond: Respond, limits: Partial<TcpLimits>, use: (rig: 
   assert.equal(timers.running, 0);
 }
 
-test("a UDP answer goes to the sender of the query", async () => {
+test("sends each UDP response to the client that sent the query", async () => {
   await serving(reverse, {}, async ({ udpPort }) => {
     const [a, b] = [new UdpClient(udpPort), new UdpClient(udpPort)];
     const replies = await Promise.all([a.ask(Buffer.from("abc")), b.ask(Buffer.from("xyz"))]);
@@ -48,7 +48,7 @@ test("a UDP answer goes to the sender of the query", async () => {
   });
 });
 
-test("a late answer reaches its client over UDP and TCP, and is dropped after the server was closed", async () => {
+test("delivers async responses over UDP and TCP, and drops them after close", async () => {
   let release: () => void = () => {};
   const gate = new Promise<void>((resolve) => {
     release = resolve;
@@ -71,7 +71,7 @@ test("a late answer reaches its client over UDP and TCP, and is dropped after th
   await Promise.all([udp.close(), tcp.closed]);
 });
 
-test("TCP messages may arrive in any pieces", async () => {
+test("handles fragmented and coalesced TCP messages", async () => {
   await serving(reverse, {}, async ({ tcpPort, counters }) => {
     const client = await TcpClient.open(tcpPort);
     client.socket.setNoDelay(true);
@@ -94,7 +94,7 @@ test("TCP messages may arrive in any pieces", async () => {
   });
 });
 
-test("a client that has ended its side still gets all answers", async () => {
+test("a client that half-closes still gets all its responses", async () => {
   const slow: Respond = (message) => new Promise((resolve) => setImmediate(() => resolve(message)));
   for (const respond of [reverse, slow]) {
     await serving(respond, {}, async ({ tcpPort }) => {
@@ -106,7 +106,7 @@ test("a client that has ended its side still gets all answers", async () => {
   }
 });
 
-test("a query that is too long ends the connection", async () => {
+test("closes the connection on an oversized query", async () => {
   await serving(reverse, { maxQueryBytes: 100 }, async ({ tcpPort, counters }) => {
     const client = await TcpClient.open(tcpPort);
     client.socket.write(Buffer.concat([framed(Buffer.from("ok")), Buffer.of(0, 101)]));
@@ -115,7 +115,7 @@ test("a query that is too long ends the connection", async () => {
   });
 });
 
-test("a connection without a complete query ends after the idle time", async () => {
+test("closes a connection that sends no complete query within the idle timeout", async () => {
   await serving(reverse, { idleMs: 1000 }, async ({ tcpPort, udpPort, timers, counters }) => {
     const [client, probe] = [await TcpClient.open(tcpPort), new UdpClient(udpPort)];
     client.socket.write(framed(Buffer.from("one")));
@@ -133,7 +133,7 @@ test("a connection without a complete query ends after the idle time", async () 
   });
 });
 
-test("a new connection replaces the one that has been idle for the longest time", async () => {
+test("evicts the longest-idle connection at the connection limit", async () => {
   await serving(reverse, { maxConnections: 3 }, async ({ tcpPort, counters }) => {
     const ask = async (client: TcpClient) => {
       client.socket.write(framed(Buffer.from("ab")));
@@ -155,7 +155,7 @@ test("a new connection replaces the one that has been idle for the longest time"
   });
 });
 
-test("a connection that waits for an answer is replaced only if all connections do", async () => {
+test("evicts a connection with a pending query only if none is idle", async () => {
   const waiting: (() => void)[] = [];
   const respond: Respond = (message) => new Promise((resolve) => waiting.push(() => resolve(message)));
   await serving(respond, { maxConnections: 2 }, async ({ tcpPort, counters }) => {
@@ -180,7 +180,7 @@ test("a connection that waits for an answer is replaced only if all connections 
   });
 });
 
-test("when all sandboxes have too many connections, a new one replaces one of the same sandbox", async () => {
+test("at the global connection limit, evicts only from the same sandbox", async () => {
   let left = 1;
   const places = {
     take: () => left > 0 && left-- > 0,
@@ -207,7 +207,7 @@ test("when all sandboxes have too many connections, a new one replaces one of th
   assert.equal(left, 1);
 });
 
-test("the server stops reading queries while a client does not read the answers", async () => {
+test("stops reading queries while the client is not reading responses", async () => {
   const big = Buffer.alloc(60_000);
   let asked = 0;
   const amplify: Respond = (message, transport) => {
@@ -220,7 +220,7 @@ test("the server stops reading queries while a client does not read the answers"
     client.socket.pause();
     client.socket.write(Buffer.concat(Array.from({ length: 3000 }, () => framed(Buffer.of(1)))));
     for (let before = -1; asked !== before; await probe.ask(Buffer.of(2))) before = asked;
-    // The kernel buffers a few MB. All 3000 answers would have 180 MB.
+    // The kernel buffers a few MB, while all 3,000 responses would total 180 MB.
     assert.ok(asked > 0 && asked < 500, `${asked} queries were answered`);
     timers.advance(defaultTcpLimits.idleMs);
     client.socket.resume();
@@ -229,7 +229,7 @@ test("the server stops reading queries while a client does not read the answers"
   });
 });
 
-test("a slow reader gets all answers", async () => {
+test("a slow reader gets all its responses", async () => {
   const big = Buffer.alloc(60_000);
   await serving(
     () => big,
@@ -245,7 +245,7 @@ test("a slow reader gets all answers", async () => {
   );
 });
 
-test("the number of waiting queries per connection is limited", async () => {
+test("limits pending queries per connection", async () => {
   const waiting: (() => void)[] = [];
   const respond: Respond = (message) =>
     message[0] === 0 ? message : new Promise((resolve) => waiting.push(() => resolve(message)));
@@ -269,7 +269,7 @@ test("the number of waiting queries per connection is limited", async () => {
   });
 });
 
-test("pipelined queries are answered over several turns, and other clients in between", async () => {
+test("pipelined queries do not starve other clients", async () => {
   const order: string[] = [];
   const respond: Respond = (message) => {
     order.push(Buffer.from(message).toString());
@@ -284,30 +284,30 @@ test("pipelined queries are answered over several turns, and other clients in be
   const clients = await Promise.all([1, 2, 3].map(() => TcpClient.open(tcpPort)));
   const asker = await TcpClient.open(other.tcpPort);
   for (const client of [...clients, asker]) {
-    client.socket.write(framed(Buffer.from("hello"))); // its answer shows that all connections exist
+    client.socket.write(framed(Buffer.from("hello"))); // a reply proves the connection was accepted
     await client.take(1);
   }
   order.length = 0;
   const many = (message: string) =>
     Buffer.concat(Array.from({ length: 2000 }, () => framed(Buffer.from(message))));
-  // Messages of length 0 are valid, and 32,768 of them fit into one read of Node.
+  // Zero-length messages are valid, and 32,768 of them fit in a single Node read.
   for (const [i, client] of clients.entries()) client.socket.write(Buffer.concat([many(""), many(`${i}`)]));
   asker.socket.write(framed(Buffer.from("calm")));
   await asker.take(1);
-  assert.ok(order.indexOf("calm") <= 2 * 128, `${order.indexOf("calm")} queries of the flood went before`);
+  assert.ok(order.indexOf("calm") <= 2 * 128, `${order.indexOf("calm")} flood queries were served first`);
   await Promise.all(clients.map((client) => client.take(2000)));
   assert.equal(order.length, 3 * 4000 + 1);
-  // All three connections progress together.
+  // All three connections should progress at a similar rate.
   const firstDone = Math.min(...[0, 1, 2].map((i) => order.lastIndexOf(`${i}`)));
   for (const i of [0, 1, 2]) {
     const sofar = order.slice(0, firstDone).filter((message) => message === `${i}`).length;
-    assert.ok(sofar > 1000, `client ${i} had ${sofar} of 2000 answers when another had all`);
+    assert.ok(sofar > 1000, `client ${i} had ${sofar} of 2000 responses when another finished`);
   }
   await Promise.all([...clients, asker].map((client) => client.close()));
   await Promise.all([flooded.close(), calm.close()]);
 });
 
-test("resets and incomplete messages do not affect the server", async () => {
+test("survives connection resets and partial messages", async () => {
   await serving(reverse, {}, async ({ tcpPort }) => {
     const rude = await TcpClient.open(tcpPort);
     rude.socket.write(Buffer.concat([framed(Buffer.from("aa")), Buffer.of(0, 9, 1)]));
@@ -320,7 +320,7 @@ test("resets and incomplete messages do not affect the server", async () => {
   });
 });
 
-test("both descriptors are closed if one of them cannot be served", async () => {
+test("closes both descriptors if either is unusable", async () => {
   const file = () => openSync("/dev/null", "r");
   const table: readonly (readonly [make: () => readonly [udp: number, tcp: number], why: string])[] = [
     [() => [file(), boundTcp().fd], "a file for UDP"],

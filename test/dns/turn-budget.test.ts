@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { currentTurn, TurnBudget, workOf } from "../../src/dns/turn-budget.ts";
 
-test("the budget is renewed in each turn, and waiting callers continue in order", async () => {
+test("refills the budget every event-loop iteration and resumes waiters in order", async () => {
   const turns = new TurnBudget(3);
   const log: string[] = [];
   const begun = currentTurn();
@@ -26,7 +26,7 @@ test("the budget is renewed in each turn, and waiting callers continue in order"
   assert.deepEqual(log, ["a1", "a1", "a1", "b2", "b2", "b2", "a3", "b3"]);
 });
 
-test("waiting for many turns schedules one callback per turn", async (t) => {
+test("a long wait schedules only one callback per event-loop iteration", async (t) => {
   const turns = new TurnBudget(1);
   const scheduled = t.mock.method(globalThis, "setImmediate");
   await new Promise<void>((resolve) => {
@@ -41,7 +41,7 @@ test("waiting for many turns schedules one callback per turn", async (t) => {
   assert.ok(scheduled.mock.callCount() <= 2 * 52, `${scheduled.mock.callCount()} calls`);
 });
 
-test("long answers and forwarded queries cost more units", () => {
+test("large responses and forwarded queries use more of the budget", () => {
   assert.deepEqual(
     [
       undefined,

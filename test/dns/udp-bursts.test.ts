@@ -8,11 +8,11 @@ import { BurstClient } from "./burst-client.ts";
 
 interface Rig {
   readonly counters: ReturnType<typeof newCounters>;
-  /** Opens a client of the server. */
+  /** Opens a new client connected to the server. */
   readonly client: () => BurstClient;
 }
 
-/** Runs `use` with a server and checks that no socket leaks. */
+/** Runs `use` with a server and checks for socket leaks. */
 async function serving(respond: Respond, use: (rig: Rig) => Promise<void>): Promise<void> {
   const before = openSockets();
   const { fds, udpPort } = boundPair();
@@ -36,7 +36,7 @@ async function serving(respond: Respond, use: (rig: Rig) => Promise<void>): Prom
 const echo: Respond = (message) => message;
 const numbered = (count: number, prefix = "") => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
-test("a burst that needs several system calls is answered completely and in order", async () => {
+test("answers a whole burst in order even when it spans several system calls", async () => {
   await serving(echo, async ({ client, counters }) => {
     const [a, b] = [client(), client()];
     for (const question of numbered(150)) {
@@ -49,7 +49,7 @@ test("a burst that needs several system calls is answered completely and in orde
   });
 });
 
-test("a flood delays other clients only by the work of one turn", async () => {
+test("a flood delays other clients by at most one event-loop iteration", async () => {
   const order: string[] = [];
   const respond: Respond = (message) => {
     order.push(message.toString());
@@ -63,13 +63,13 @@ test("a flood delays other clients only by the work of one turn", async () => {
       asker.send("calm");
       await Promise.all([flooder.take(230), asker.take(1)]);
       const before = order.indexOf("calm");
-      // 128 received by weft, and the 32 that Node receives from a socket in a turn.
-      assert.ok(before <= 160, `${before} queries of the flood were answered first`);
+      // Each iteration, weft reads 128 datagrams from the socket and Node reads another 32.
+      assert.ok(before <= 160, `${before} flood queries were answered first`);
     });
   });
 });
 
-test("fewer queries are answered per turn if they need much work, and none is lost", async () => {
+test("answers fewer expensive queries per event-loop iteration without losing any", async () => {
   const order: string[] = [];
   const long: Respond = (message) => {
     order.push(message.toString());
@@ -83,7 +83,7 @@ test("fewer queries are answered per turn if they need much work, and none is lo
       asker.send("calm");
       await asker.take(1);
       const before = order.indexOf("calm");
-      assert.ok(before <= 8, `${before} queries of the flood were answered first`); // an answer of 20,000 bytes costs 40 of 128 units
+      assert.ok(before <= 8, `${before} flood queries were answered first`); // a 20,000-byte response costs 40 of 128 units
       for (const [i, flooder] of flooders.entries()) {
         const answers = await flooder.take(60);
         assert.deepEqual(
@@ -96,7 +96,7 @@ test("fewer queries are answered per turn if they need much work, and none is lo
   });
 });
 
-test("queries that wait for a later turn are dropped when the socket is closed", async () => {
+test("drops queued queries when the socket closes", async () => {
   const long: Respond = () => Buffer.alloc(60_000);
   for (let round = 0; round < 5; round++) {
     await serving(long, async ({ client }) => {
@@ -107,7 +107,7 @@ test("queries that wait for a later turn are dropped when the socket is closed",
   }
 });
 
-test("late answers reach their clients in any order", async () => {
+test("routes out-of-order async responses to the right clients", async () => {
   const waiting: (() => void)[] = [];
   const respond: Respond = (message) => {
     if (message[0] !== "l".charCodeAt(0)) return message;
@@ -118,7 +118,7 @@ test("late answers reach their clients in any order", async () => {
     for (const [i, one] of clients.entries()) one.send(`late${i}`, `soon${i}`);
     for (const [i, one] of clients.entries()) assert.deepEqual(await one.take(1), [`soon${i}`]);
     const noise = client();
-    noise.send(...numbered(100)); // reuses the memory of the queries that still wait
+    noise.send(...numbered(100)); // overwrites the pending queries' buffers
     await noise.take(100);
     assert.equal(waiting.length, 20);
     for (const release of waiting.reverse()) release();
@@ -126,7 +126,7 @@ test("late answers reach their clients in any order", async () => {
   });
 });
 
-test("messages without an answer do not affect the other answers", async () => {
+test("unanswered messages do not affect other responses in a batch", async () => {
   const odd: Respond = (message) => (Number(message.toString()) % 2 === 0 ? undefined : message);
   await serving(odd, async ({ client }) => {
     const one = client();
@@ -138,7 +138,7 @@ test("messages without an answer do not affect the other answers", async () => {
   });
 });
 
-test("messages are truncated to 4096 bytes", async () => {
+test("truncates incoming messages to 4096 bytes", async () => {
   const length: Respond = (message) => Buffer.from(String(message.length));
   await serving(length, async ({ client }) => {
     const one = client();
@@ -147,7 +147,7 @@ test("messages are truncated to 4096 bytes", async () => {
   });
 });
 
-test("answers of the maximum datagram size are sent", async () => {
+test("sends responses of the maximum datagram size", async () => {
   const longest: Respond = (message) => Buffer.alloc(65_507, message);
   await serving(longest, async ({ client, counters }) => {
     for (let round = 0; round < 5; round++) {
@@ -159,7 +159,7 @@ test("answers of the maximum datagram size are sent", async () => {
   });
 });
 
-test("answers to clients that have gone, and answers that the kernel refuses, do not affect others", async () => {
+test("closed clients and send errors do not affect other responses", async () => {
   const respond: Respond = (message) => (`${message}` === "too long" ? Buffer.alloc(65_508) : message);
   await serving(respond, async ({ client, counters }) => {
     const here = client();

@@ -1,8 +1,8 @@
 const headerBytes = 12;
 
 /**
- * Returns the reason why `message` is not a well-formed response, or undefined if it is one. This parser is independent
- * of the resolver's. It checks the names, compression pointers, counts and lengths, but not the data of records.
+ * Describes why `message` is a malformed response, or returns undefined if it is valid. Independent of the
+ * resolver's parser. Checks names, compression pointers, counts and lengths, but not RDATA.
  */
 export function faultIn(message: Buffer): string | undefined {
   if (message.length < headerBytes) return "no header";

@@ -2,23 +2,23 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { BroadcastChannel } from "node:worker_threads";
 
-/** The BroadcastChannel on which measured-worker.ts reports its memory. */
+/** The BroadcastChannel on which measured-worker.ts reports its memory usage. */
 export const memoryChannel = "weft-dns-memory";
 
-/** Memory of the worker, in bytes. */
+/** Worker memory usage, in bytes. */
 export interface WorkerMemory {
   readonly heapUsed: number;
-  /** Buffers and other memory outside of the heap. */
+  /** Buffers and other off-heap memory. */
   readonly external: number;
 }
 
-/** The worker program for a DnsService that {@link measureMemory} can measure. */
+/** A DnsService worker script that supports {@link measureMemory}. */
 export const measuredWorker = new URL("./measured-worker.js", import.meta.url);
 
-/** Returns the memory of the worker and the RSS of the process, after garbage collection in both threads. */
+/** Returns worker memory usage and process RSS after a garbage collection in both threads. */
 export async function measureMemory(): Promise<WorkerMemory & { readonly rss: number }> {
   setFlagsFromString("--expose-gc");
-  const collectGarbage = runInNewContext("gc") as () => void; // exists because of the flag
+  const collectGarbage = runInNewContext("gc") as () => void; // defined by --expose-gc
   const channel = new BroadcastChannel(memoryChannel);
   try {
     const report = new Promise<WorkerMemory>((resolve) => {

@@ -8,12 +8,12 @@ import { idOf } from "../cnm/samples.ts";
 const answerOf = answerReader(recordOf({ bridge: z.string() }));
 const id = idOf("net");
 
-test("an answer is checked only once", () => {
+test("validates stored driver state once and caches the result", () => {
   const answer = { bridge: "br0" };
   assert.deepEqual(answerOf({ id, answer }), answer);
   assert.equal(answerOf({ id, answer }), answerOf({ id, answer }));
 });
 
-test("a damaged answer is refused, with its network", () => {
+test("rejects corrupt driver state and reports the network ID", () => {
   assert.throws(() => answerOf({ id, answer: { bridge: 0 } }), { code: "STORE", message: new RegExp(id) });
 });

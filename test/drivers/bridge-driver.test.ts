@@ -55,7 +55,7 @@ async function made(more: Asked, given: Partial<BridgeFacts> = {}): Promise<Driv
   return { ...network, answer: await new BridgeDriver({ ...facts, ...given }).createNetwork(network, []) };
 }
 
-/** Returns a plan, one short line for each object. */
+/** Formats a plan as one short line per object. */
 function lines(plan: readonly Wanted[]): string[] {
   return plan.map(({ object, effects }) => {
     if (object.kind === "held") return `held ${object.id}`;
@@ -106,14 +106,14 @@ const plain = [
   "pools4 10.0.0.0/24",
   "masq4 10.0.0.0/24",
 ];
-/** The elements that a port to the underlay adds. */
+/** The expected plan for a bridge that has an underlay port. */
 const uplinked = [
   ...plain.filter((one) => one !== "bridges4 10.0.0.1"),
   "table bridge",
   "uplinked br",
   "segment br,br",
 ];
-/** The objects that make the host forward, but only the networks' traffic. */
+/** Objects that enable host forwarding and restrict it to weft's networks. */
 const wayOut = [
   "net/ipv4/ip_forward = 1",
   "guarded uplink0",
@@ -133,7 +133,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
       "internal br",
     ],
   ],
-  ["without communication", { options: { [bridgeOption.icc]: "false" } }, {}, without("icc br,br")],
+  ["with icc disabled", { options: { [bridgeOption.icc]: "false" } }, {}, without("icc br,br")],
   ["without masquerading", { options: { [bridgeOption.masquerade]: "0" } }, {}, without("masq4 10.0.0.0/24")],
   [
     "without an IPv4 address",
@@ -148,7 +148,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     ["bridge br mtu 1400", ...without("bridge br mtu -")],
   ],
   [
-    "with an MTU too small for IPv6, so that there is no setting to turn it off",
+    "with an MTU too small for IPv6, so no disable_ipv6 sysctl",
     { options: { [bridgeOption.mtu]: "1279" } },
     {},
     ["bridge br mtu 1279", ...without("bridge br mtu -", "net/ipv6/conf/br/disable_ipv6 = 1")],
@@ -163,9 +163,9 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     ["adopted br mtu -", ...without("bridge br mtu -", "net/ipv6/conf/br/disable_ipv6 = 1")],
   ],
   ["with MTU 0, which means the default", { options: { [bridgeOption.mtu]: "0" } }, {}, plain],
-  ["on a host that already forwarded", {}, { forwardedBefore: () => true }, without(...wayOut.slice(1))],
+  ["on a host that already forwards", {}, { forwardedBefore: () => true }, without(...wayOut.slice(1))],
   [
-    "on a host that already forwarded from single links",
+    "on a host that already forwards on individual links",
     {},
     {
       forwardingLinks: (family) => (family === 4 ? ["up1", "default"] : ["up2"]),
@@ -179,7 +179,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     ],
   ],
   [
-    "with IPv6 only, on a host that already forwarded from single links",
+    "with IPv6 only, on a host that already forwards on individual links",
     { ipv4: false, ipv6: true, pools: [v6] },
     {
       forwardingLinks: (family) => (family === 4 ? ["up1"] : ["up2", "default"]),
@@ -219,7 +219,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     [
       "adopted br mtu -",
       "adopted eth2 mtu -",
-      // The host's own IPv6 stays on.
+      // IPv6 stays enabled for the host's own traffic.
       ...uplinked.filter((one) => !["bridge br mtu -", "net/ipv6/conf/br/disable_ipv6 = 1"].includes(one)),
     ],
   ],
@@ -253,7 +253,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     ],
   ],
   [
-    "on a bridge with a port to the underlay, with a kernel that cannot tell ports apart",
+    "on a bridge with a port to the underlay, without nftables bridge support",
     {},
     {
       linkKind: () => "bridge",
@@ -292,7 +292,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     ],
   ],
   [
-    "with a VLAN sub-interface that weft creates as parent, and an MTU of its own",
+    "with a weft-created VLAN parent and a custom MTU",
     { options: { [bridgeOption.parent]: "eth2.10", [bridgeOption.mtu]: "1400" } },
     { parents: parentFacts({ links: [hostLink("eth2")] }) },
     [
@@ -344,7 +344,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     ],
   ],
   [
-    "whose packets leave with a chosen address of the host",
+    "with a custom SNAT address",
     { options: { [bridgeOption.hostIpv4]: "192.0.2.9" } },
     {},
     [...without("masq4 10.0.0.0/24"), "snat4 10.0.0.0/24 192.0.2.9"],
@@ -380,7 +380,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
 ];
 
 for (const [what, more, given, expected] of plans) {
-  test(`the plan of ${what}`, async () => {
+  test(`bridge network plan: ${what}`, async () => {
     const options = { [bridgeOption.name]: "br", ...more.options };
     const network = await made({ ...more, options }, given);
     assert.deepEqual(lines(new BridgeDriver(unasked).planNetwork(network)).sort(), [...expected].sort());
@@ -401,7 +401,7 @@ test("a network has an underlay if its bridge has a port that weft did not creat
   assert.equal(driver.underlay.of(await made({ internal: true }, theirs)), undefined);
 });
 
-test("refreshAnswer notices changed ports and a changed parent, and nothing else", async () => {
+test("refreshAnswer reports only port and parent changes", async () => {
   const options = { [bridgeOption.name]: "br", [bridgeOption.parent]: "eth2" };
   const parents = parentFacts({ links: [hostLink("eth2")] });
   const network = await made({ options }, { parents });
@@ -414,7 +414,7 @@ test("refreshAnswer notices changed ports and a changed parent, and nothing else
   assert.equal(again({ underlayPorts: () => ["eth2"], parents: larger })?.parent?.mtu, 9000);
 });
 
-test("IPv6 settings of links are wanted again when their MTU has grown enough", async () => {
+test("restores a link's IPv6 sysctls once its MTU is large enough again", async () => {
   const given: Partial<BridgeFacts> = {
     linksWithAdvertisedRoute: () => ["eth0"],
     forwardingLinks: (family) => (family === 6 ? ["default", "eth1"] : ["eth1"]),
@@ -440,12 +440,12 @@ test("IPv6 settings of links are wanted again when their MTU has grown enough", 
   assert.deepEqual(grown, network.answer);
 });
 
-test("refreshAnswer accepts a record of an older version, which has no ports", async () => {
+test("refreshAnswer accepts older records that have no underlay ports", async () => {
   const { underlayPorts: _ports, ...former } = (await made({})).answer;
   assert.equal(new BridgeDriver(facts).refreshAnswer({ ...(await made({})), answer: former }), undefined);
 });
 
-/** Plans must not read facts. */
+/** Planning must not read host facts. */
 const refuse = (): never => {
   throw new Error("a plan read facts");
 };
@@ -473,7 +473,7 @@ const unasked: BridgeFacts = {
   },
 };
 
-test("the plan of an endpoint is a veth pair, its bridge port, its addresses, and an announcement", async () => {
+test("plans a veth pair, bridge port, addresses and an address announcement for an endpoint", async () => {
   const network = await made({
     ipv6: true,
     pools: [v4, v6],
@@ -505,12 +505,12 @@ test("the plan of an endpoint is a veth pair, its bridge port, its addresses, an
   ]);
 });
 
-test("a bridge without a chosen name is named after the network's id", async () => {
+test("derives the default bridge name from the network ID", async () => {
   const network = await made({ options: {} });
   assert.equal(network.answer.bridge, `br-${idOf("net").slice(0, 12)}`);
 });
 
-test("sandboxes use the network's gateway, or the auxiliary address that replaces it", async () => {
+test("sandboxes use the network's gateway unless an auxiliary address overrides it", async () => {
   const driver = new BridgeDriver(facts);
   const auxAddresses = { DefaultGatewayIPv4: parseInterfaceAddress("10.0.0.9/24") };
   const gateways = async (more: Asked, address = "10.0.0.7/24") => {
@@ -530,7 +530,7 @@ test("sandboxes use the network's gateway, or the auxiliary address that replace
   assert.deepEqual(await gateways({ internal: true }), []);
 });
 
-test("no gateway address is needed if nothing on the host would have it", () => {
+test("skips gateway allocation for an internal network with inhibit_ipv4", () => {
   const driver = new BridgeDriver(facts);
   const options = { [bridgeOption.inhibitIpv4]: "true" };
   assert.deepEqual(driver.checkNetwork(asked({ options, internal: true })), { skipGateway: [4] });
@@ -571,14 +571,14 @@ const refusals: readonly (readonly [
     /multiple subnets$/,
   ],
   [
-    "IPv6 without IPv6",
+    "IPv6 on a host without IPv6 support",
     { ipv6: true, pools: [v6] },
     { ipv6Available: () => false },
     [],
     /IPv6 is not enabled/,
   ],
   [
-    "an interface of another kind as bridge",
+    "a non-bridge interface as the bridge",
     { options: { [bridgeOption.name]: "wan" } },
     { linkKind: () => "device" },
     [],
@@ -610,7 +610,7 @@ const refusals: readonly (readonly [
   ),
 ];
 
-test("a network may have a link's subnet if the host gets no address there, or if the user wants it", async () => {
+test("allows overlapping a host subnet when it is harmless or explicitly allowed", async () => {
   const hostSubnets = () => [{ subnet: parsePrefix("10.0.0.0/24"), link: "up0", joined: true }];
   const own = () => [{ subnet: parsePrefix("10.0.0.0/24"), link: "br", joined: true }];
   const options = { [bridgeOption.name]: "br" };
@@ -620,7 +620,7 @@ test("a network may have a link's subnet if the host gets no address there, or i
   await made({}, { linkKind: () => "bridge", hostSubnets, underlayPorts: () => ["eth2"] });
 });
 
-test("a network may have a part of the addresses that a VPN leads to, but not all", async () => {
+test("allows a subnet that covers part of a VPN route, but not all of it", async () => {
   const vpn = (subnet: string) => () => [{ subnet: parsePrefix(subnet), link: "tun0", joined: false }];
   await made({}, { hostSubnets: vpn("10.0.0.0/8") });
   await assert.rejects(made({}, { hostSubnets: vpn("10.0.0.0/24") }), { code: "POOL_OVERLAP" });
@@ -638,7 +638,7 @@ const links = [
   hostLink("tun0", { kind: "tun", mac: undefined }),
 ];
 
-/** Errors about the parent. The kernel is not read for them. */
+/** Invalid parent interfaces, detected from host facts alone. */
 const parentRefusals: readonly (readonly [
   string,
   Asked,
@@ -682,14 +682,14 @@ const parentRefusals: readonly (readonly [
     ],
     ["a missing parent", { [parent]: "eth9" }, {}, /the host has no interface eth9$/],
     [
-      "a parent, with a kernel that cannot tell ports apart",
+      "a parent, without nftables bridge support",
       { [parent]: "eth2" },
       { parents: parentFacts({ links, missing: ["nftables bridge"] }) },
       /^this kernel lacks nftables bridge, which a bridge network with a parent needs: /,
     ],
     ["a VLAN of a link that is down", { [parent]: "eth5.10" }, {}, /^interface eth5 is down/],
     [
-      "a VLAN id that does not exist",
+      "an out-of-range VLAN ID",
       { [parent]: "eth2.4095" },
       {},
       /^vlan id must be between 1-4094, received: 4095$/,
@@ -727,7 +727,7 @@ const parentRefusals: readonly (readonly [
 ]);
 
 for (const [what, more, given, others, words] of [...refusals, ...parentRefusals]) {
-  test(`createNetwork refuses ${what}`, async () => {
+  test(`createNetwork rejects ${what}`, async () => {
     await assert.rejects(
       new BridgeDriver({ ...facts, ...given }).createNetwork(asked(more), others),
       (error) => {
@@ -739,13 +739,13 @@ for (const [what, more, given, others, words] of [...refusals, ...parentRefusals
   });
 }
 
-test("the driver asks for each family whether the host already forwarded", async () => {
+test("checks for each address family whether the host was already forwarding", async () => {
   const families: Family[] = [];
   await made({}, { forwardedBefore: (family) => families.push(family) > 9 });
   assert.deepEqual(families, [4, 6]);
 });
 
-test("a network of another forwarding driver counts with its subnet, whatever its answer is", async () => {
+test("detects subnet overlap with other drivers' networks regardless of their driver state", async () => {
   const foreign = { ...asked({ id: idOf("foreign"), name: "foreign", pools: [v4] }), answer: { tunnel: 7 } };
   const driver = new BridgeDriver(facts);
   await assert.rejects(driver.createNetwork(asked({ pools: [v4] }), [foreign]), { code: "POOL_OVERLAP" });

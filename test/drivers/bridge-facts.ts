@@ -1,7 +1,7 @@
 import type { BridgeFacts } from "../../src/drivers/index.ts";
 import { parentFacts } from "./parent/parent-facts.ts";
 
-/** The facts of a host that forwards nothing yet. */
+/** Host facts for a clean host with forwarding disabled. */
 export const plainHost: BridgeFacts = {
   linkKind: () => undefined,
   forwardedBefore: () => false,

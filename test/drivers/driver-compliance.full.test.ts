@@ -30,7 +30,7 @@ for (const mode of ["bridge", "passthru"])
   });
 driverCompliance({ name: "null", driver: () => new NullDriver() });
 
-/** Plans do not touch the host. */
+/** No-op host operations, since planning never touches the host. */
 const idleHand: HostHand = {
   addBridge() {},
   addVeth() {},
@@ -56,7 +56,7 @@ driverCompliance({
   name: "plugin",
   driver: () => new FakePluginDriver(idleHand),
   world: () => {
-    // One plugin for each world, because it outlives the controllers.
+    // Create one plugin per test host, because a plugin survives controller restarts.
     let own: FakePluginDriver | undefined;
     let ownHand: HostHand | undefined;
     return {

@@ -12,17 +12,17 @@ export interface DriverUnderTest {
   readonly name: string;
   readonly world?: () => WorldOptions;
   readonly sandbox?: NewSandbox;
-  /** The options of its networks. */
+  /** Driver options for the test networks. */
   readonly options?: Readonly<Record<string, string>>;
-  /** Creates the links on the host that the networks are built on. */
+  /** Creates the host links that the networks depend on. */
   readonly prepare?: (world: World) => void;
-  /** Creates the driver itself, to test its plans. */
+  /** Creates a standalone driver instance for the planning tests. */
   readonly driver: () => Driver;
-  /** Returns what is left of the driver's own state. */
+  /** Lists any state left behind in the driver. */
   readonly left?: (world: World) => readonly string[];
 }
 
-/** Defines the tests that every network driver must pass, native or not. */
+/** Defines the conformance tests that every native or plugin network driver must pass. */
 export function driverCompliance(under: DriverUnderTest): void {
   const { name, sandbox = {}, prepare = () => {} } = under;
   const makeNetwork = ({ controller }: World) =>
@@ -36,7 +36,7 @@ export function driverCompliance(under: DriverUnderTest): void {
   };
 
   onBoth(
-    `creating and deleting a ${name} network with an endpoint that joins and leaves leaves nothing behind`,
+    `a full ${name} network and endpoint lifecycle leaves nothing behind`,
     async (world) => {
       prepare(world);
       const before = await tablesOf(world);
@@ -98,7 +98,7 @@ export function driverCompliance(under: DriverUnderTest): void {
     options(),
   );
 
-  test(`the plans of driver ${name} are pure functions`, async () => {
+  test(`the ${name} driver's plan methods are pure functions`, async () => {
     const driver = under.driver();
     const { network: asked, endpoint } = sample(driver, under.options);
     const answer = await driver.createNetwork(asked, []);
@@ -109,7 +109,7 @@ export function driverCompliance(under: DriverUnderTest): void {
     const first = plans();
     deepFreeze([network, endpoint, join, joined]);
     assert.deepEqual(plans(), first);
-    // A record that was stored and read again gives the same plan.
+    // The plan must be the same after the records round-trip through the store.
     const copied = JSON.parse(JSON.stringify({ network, endpoint, join, joined }));
     assert.deepEqual(
       [

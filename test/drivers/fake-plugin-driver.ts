@@ -9,7 +9,7 @@ import {
 } from "../../src/drivers/index.ts";
 import type { HostHand } from "../cnm/host-hand.ts";
 
-/** The methods in which a plugin can fail. */
+/** Plugin methods that support fault injection. */
 export type Verb =
   | "createNetwork"
   | "deleteNetwork"
@@ -22,35 +22,35 @@ export type Verb =
 
 /** How a plugin can fail. */
 export type Misdeed =
-  /** Throws before it does anything, like a call that never arrived. */
+  /** Throws before doing anything, as if the request never arrived. */
   | "throws"
-  /** Does its work, but reports a failure. */
+  /** Does the work but reports a failure. */
   | "rejects"
-  /** Does its work, but does not answer before the caller gives up. */
+  /** Does the work, then hangs until the caller aborts. */
   | "hangs"
-  /** Does its work, but answers nonsense. */
+  /** Does the work but returns a malformed response. */
   | "answers junk"
   | "changes the address"
   | "changes the MAC address"
   | "names no link"
   | "names a link that is not there";
 
-/** Returns the name of the host's end of the link that the plugin creates for an endpoint. */
+/** Returns the host-side name of the link that the plugin creates for an endpoint. */
 function pluginLink(endpoint: Id): string {
   return `pg-${endpoint.slice(0, 8)}`;
 }
 
 /**
- * Behaves like a plugin in another process: it has its own state, creates a link in the host's namespace, and can lie
- * and fail. It outlives the controllers that call it.
+ * Simulates an out-of-process plugin: it keeps its own state, creates links in the host namespace and can
+ * fail or return bad responses. It survives controller restarts.
  */
 export class FakePluginDriver extends ImperativeDriver {
   readonly name = "plugin";
   /** All calls, in order. */
   readonly calls: string[] = [];
-  /** What exists now: `network n1`, `endpoint e1`, `joined e1`, `external e1`. */
+  /** Current plugin state: `network n1`, `endpoint e1`, `joined e1`, `external e1`. */
   readonly state = new Set<string>();
-  /** The next failure. It happens once. */
+  /** A one-shot failure to inject. */
   misdeed: { readonly verb: Verb; readonly how: Misdeed } | undefined;
   /** Called when the plugin hangs. */
   onHang: () => void = () => {};
@@ -103,7 +103,7 @@ export class FakePluginDriver extends ImperativeDriver {
 
   leave(_network: DriverNetwork, { id, name }: DriverEndpoint) {
     return this.#do("leave", name, undefined, () => {
-      // weft must have moved the link back before this call.
+      // weft must move the link back to the host namespace before calling leave.
       if (this.#hand.hasLink(pluginLink(id))) this.#hand.deleteLink(pluginLink(id));
       else if (this.state.has(`joined ${name}`)) this.calls.push(`the link of ${name} was not given back`);
       this.state.delete(`joined ${name}`);
@@ -128,7 +128,7 @@ export class FakePluginDriver extends ImperativeDriver {
     );
   }
 
-  /** Not async, so that `throws` throws instead of rejecting. */
+  /** Deliberately not async, so that the `throws` mode throws synchronously. */
   #do<T>(
     verb: Verb,
     what: string,
@@ -141,7 +141,7 @@ export class FakePluginDriver extends ImperativeDriver {
     if (how === "throws") throw new TypeError("the plugin is not there");
     const answer = work(how);
     if (how === "rejects") return Promise.reject(new Error("the plugin fell over"));
-    // the answer of a real plugin has no type either
+    // A real plugin's response is untyped too.
     if (how === "answers junk") return Promise.resolve("%%%" as T);
     return how === "hangs" ? this.#untilAborted(signal) : Promise.resolve(answer);
   }

@@ -52,12 +52,12 @@ const commands: Readonly<Record<string, readonly string[]>> = {
   missing: [],
 };
 
-test("the advice has the commands for each kind of link, and none for a link that leads to no LAN", () => {
+test("suggests commands for each link type, and none for a link that is not on a LAN", () => {
   for (const [link, expected] of Object.entries(commands))
     assert.deepEqual(commandsIn(adviceFor(link, "172.18.0.0/16")), expected, link);
 });
 
-test("the advice is for the subnet that the user has asked for, and says what it leaves on the link", () => {
+test("tailors the advice to the requested subnet and warns about what is not migrated", () => {
   const advice = adviceFor("eth0", "10.0.9.0/24");
   assert.deepEqual(commandsIn(advice), [
     "weft network create -d macvlan -o parent=eth0 --subnet 10.0.9.0/24 net",

@@ -5,7 +5,7 @@ import { tablesOf } from "../cnm/records/tables-text.ts";
 import { type World, type WorldOptions, withLinux, withTwin } from "../cnm/world.ts";
 import { FakePluginDriver, type Misdeed, type Verb } from "./fake-plugin-driver.ts";
 
-/** Runs a test with a plugin that outlives the controllers, on the kernel in memory and on Linux. */
+/** Runs a test in memory and on Linux, with a plugin that survives controller restarts. */
 function withPlugin(
   name: string,
   body: (world: World, plugin: FakePluginDriver) => Promise<void>,
@@ -32,12 +32,12 @@ function withPlugin(
   }
 }
 
-/** Only one way runs on Linux too: the two ways differ in the model alone. */
+/** Only one variant also runs on Linux, since the two look the same to the kernel. */
 function kindsFor(way: string): Readonly<Record<string, typeof withTwin>> {
-  return way === "at once" ? { twin: withTwin, Linux: withLinux } : { twin: withTwin };
+  return way === "via connect" ? { twin: withTwin, Linux: withLinux } : { twin: withTwin };
 }
 
-/** Returns the state of the kernel, the records, the held objects, and the plugin's own state. */
+/** Dumps the kernel state, records, held objects and plugin state. */
 async function everything(world: World, plugin: FakePluginDriver): Promise<readonly string[]> {
   await world.settle();
   return [...(await tablesOf(world)), ...[...plugin.state].map((one) => `plugin ${one}`).sort()];
@@ -47,7 +47,7 @@ type Step = (world: World, signal: AbortSignal) => Promise<unknown>;
 
 const net = (world: World) => world.controller.network("net");
 
-/** Two ways to connect a sandbox. */
+/** A sandbox can be attached with createEndpoint and join, or with a single connect call. */
 const stepwise: readonly Step[] = [
   (world, signal) => world.controller.createNetwork("plugin", "net", { signal }),
   (world) => world.controller.createSandbox("c1"),
@@ -137,9 +137,9 @@ async function attempt(world: World, plugin: FakePluginDriver, step: Step): Prom
 }
 
 for (const { verb, how, code, message } of failures) {
-  for (const [way, steps] of Object.entries({ "step by step": stepwise, "at once": atOnce })) {
+  for (const [way, steps] of Object.entries({ "step by step": stepwise, "via connect": atOnce })) {
     withPlugin(
-      `a plugin that ${how} at ${verb}, ${way}, causes an error and leaves nothing behind`,
+      `fails cleanly when the plugin ${how} in ${verb} (${way})`,
       async (world, plugin) => {
         const empty = await everything(world, plugin);
         plugin.misdeed = { verb, how };
@@ -151,7 +151,7 @@ for (const { verb, how, code, message } of failures) {
           assert.equal(error.code, code);
           assert.match(error.message, message);
           assert.deepEqual(await everything(world, plugin), before);
-          // The same step succeeds now.
+          // Retrying the step now succeeds.
           assert.equal(await attempt(world, plugin, step), undefined);
         }
         assert.equal(plugin.misdeed, undefined, "the plugin was never called");
@@ -167,7 +167,7 @@ for (const { verb, how, code, message } of failures) {
 
 for (const verb of ["deleteNetwork", "deleteEndpoint", "leave"] as const) {
   for (const how of ["throws", "rejects"] as const) {
-    withPlugin(`a plugin that ${how} at ${verb} is called again at the next start`, async (world, plugin) => {
+    withPlugin(`retries ${verb} on the next start if the plugin ${how}`, async (world, plugin) => {
       const empty = await everything(world, plugin);
       for (const step of atOnce) await step(world, new AbortController().signal);
       plugin.misdeed = { verb, how };
@@ -190,7 +190,7 @@ for (const verb of ["deleteNetwork", "deleteEndpoint", "leave"] as const) {
 }
 
 withPlugin(
-  "a sandbox can leave although the plugin fails to revoke external connectivity",
+  "a sandbox can leave even if the plugin fails to revoke external connectivity",
   async (world, plugin) => {
     const empty = await everything(world, plugin);
     for (const step of atOnce) await step(world, new AbortController().signal);
@@ -208,7 +208,7 @@ withPlugin(
   },
 );
 
-withPlugin("a plugin that has missed the revoke twice is told before the leave", async (world, plugin) => {
+withPlugin("retries a repeatedly failed revoke before calling leave", async (world, plugin) => {
   for (const step of atOnce) await step(world, new AbortController().signal);
   const revoke = plugin.revokeExternalConnectivity;
   plugin.revokeExternalConnectivity = () => Promise.reject(new Error("the plugin is not there"));
@@ -222,7 +222,7 @@ withPlugin("a plugin that has missed the revoke twice is told before the leave",
 });
 
 withPlugin(
-  "external connectivity moves between plugin endpoints, and stays if the plugin refuses",
+  "external connectivity moves between plugin endpoints, and stays put if the plugin fails",
   async (world, plugin) => {
     for (const step of atOnce) await step(world, new AbortController().signal);
     assert.ok(plugin.state.has("external e1"));
@@ -239,7 +239,7 @@ withPlugin(
     plugin.calls.splice(0);
     await second.endpoint("e2").leave();
     await world.settle();
-    // The plugin is told about the way out before the leave.
+    // External connectivity is moved before the plugin gets the leave call.
     assert.deepEqual(plugin.calls, [
       "revokeExternalConnectivity e2",
       "programExternalConnectivity e1",
@@ -249,9 +249,9 @@ withPlugin(
 );
 
 for (const verb of ["createNetwork", "createEndpoint", "join"] as const) {
-  for (const [way, steps] of Object.entries({ "step by step": stepwise, "at once": atOnce })) {
+  for (const [way, steps] of Object.entries({ "step by step": stepwise, "via connect": atOnce })) {
     withPlugin(
-      `if weft dies while the plugin is at ${verb}, ${way}, the next start undoes the call`,
+      `rolls back on restart after a crash during the plugin's ${verb} (${way})`,
       async (world, plugin) => {
         const empty = await everything(world, plugin);
         plugin.misdeed = { verb, how: "hangs" };

@@ -11,7 +11,7 @@ import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hasLinkLocal } from "./uplink.ts";
 
-/** The network's bridge on the host, whose port is a wire to the machine outside. */
+/** The network's bridge. One of its ports connects to the external machine. */
 const bridge = "lan0";
 const subnets = [{ subnet: "10.9.0.0/24" }, { subnet: "fd00:9::/64" }];
 
@@ -19,14 +19,14 @@ interface Scene {
   readonly host: TestHost;
   readonly controller: Controller;
   readonly network: Network;
-  /** A machine that weft knows nothing of. */
+  /** An external machine that weft does not manage. */
   readonly machine: TestNetns;
   readonly events: readonly ControllerEvent[];
   /** Closes the controller and opens another. */
   restart(): Promise<void>;
 }
 
-/** A network on a wire with a machine at its other end. */
+/** Runs `work` with a network bridged to an external machine. */
 async function onWire(work: (scene: Scene) => Promise<void>, options = {}): Promise<void> {
   await withHost(
     async (host) => {
@@ -66,11 +66,11 @@ async function addMachine({ netns, outside }: TestHost): Promise<void> {
     [outside, "wire0"],
   ] as const)
     where.exec("ip", "link", "set", link, "up");
-  // Until its link-local address is in use, a machine answers no solicitation.
-  await until("the machine is on the wire", () => hasLinkLocal(outside, "wire0"));
+  // A machine ignores neighbor solicitations until its link-local address is ready.
+  await until("the external machine is online", () => hasLinkLocal(outside, "wire0"));
 }
 
-/** Gives the machine an address, as it would have had it for long. */
+/** Assigns an address to the machine, skipping duplicate address detection. */
 function hold(machine: TestNetns, address: string): void {
   const nodad = address.includes(":") ? ["nodad"] : [];
   machine.exec("ip", "address", "add", address, "dev", "wire0", ...nodad);
@@ -82,7 +82,7 @@ const addressesOf = (network: Network): readonly string[] =>
     .flatMap((endpoint) => endpoint.record().addresses.map(({ address }) => addressPart(address)))
     .sort();
 
-test("an address that a machine outside has is refused with who has it, and nothing is left", async () => {
+test("rejects an address in use by an external machine, reports its MAC and leaks nothing", async () => {
   await onWire(async ({ controller, network, machine, events }) => {
     hold(machine, "10.9.0.50/24");
     hold(machine, "fd00:9::50/64");
@@ -98,7 +98,7 @@ test("an address that a machine outside has is refused with who has it, and noth
       });
       assert.deepEqual(network.endpoints(), []);
     }
-    // What was taken for the refused ones is free again: the same addresses are given out first.
+    // The failed connects released their addresses, so allocation starts from the beginning.
     await sandbox.connect(network);
     assert.deepEqual(addressesOf(network), ["10.9.0.2", "fd00:9::2"]);
     const endpoint = await network.createEndpoint("later", { ipv4Address: "10.9.0.50" });
@@ -107,14 +107,14 @@ test("an address that a machine outside has is refused with who has it, and noth
     assert.equal(endpoint.record().join, undefined);
     machine.exec("ip", "address", "del", "10.9.0.50/24", "dev", "wire0");
     await endpoint.join(other);
-    // It may come back: what it has itself is no other's.
+    // An endpoint can rejoin, because it does not conflict with its own address.
     await endpoint.leave();
     await endpoint.join(other);
     assert.deepEqual(events, []);
   });
 });
 
-test("addresses that nobody asked for are others where a machine has them, and it is told", async () => {
+test("automatic allocation skips addresses in use by an external machine and emits an event", async () => {
   await onWire(async ({ controller, network, machine, events }) => {
     for (let i = 2; i < 12; i++) hold(machine, `10.9.0.${i}/24`);
     hold(machine, "fd00:9::2/64");
@@ -127,7 +127,7 @@ test("addresses that nobody asked for are others where a machine has them, and i
     assert.deepEqual(event.taken, ["10.9.0.12/24", "fd00:9::3/64"]);
     assert.equal(event.held.length, 11);
     assert.ok(event.held.every((one) => one.mac === mac));
-    // Those that were passed over are not kept: they are given out once the machine has gone.
+    // Skipped addresses are not reserved, so they can be allocated once the machine is gone.
     await sandbox.delete();
     await controller.idle();
     machine.exec("ip", "link", "set", "wire0", "down");
@@ -136,7 +136,7 @@ test("addresses that nobody asked for are others where a machine has them, and i
   });
 });
 
-test("fifty sandboxes that join at once all have addresses of their own, and none that a machine has", async () => {
+test("50 concurrent joins get unique addresses that no external machine uses", async () => {
   await onWire(async ({ host, controller, network, machine }) => {
     for (let i = 10; i < 20; i++) hold(machine, `10.9.0.${i}/24`);
     const names = Array.from({ length: 50 }, (_, i) => `c${i}`);
@@ -145,14 +145,14 @@ test("fifty sandboxes that join at once all have addresses of their own, and non
     assert.equal(new Set(addresses).size, 100);
     for (let i = 10; i < 20; i++) assert.ok(!addresses.includes(`10.9.0.${i}`), `10.9.0.${i}`);
     await controller.idle();
-    await until("no packet socket is left", () => {
+    await until("all packet sockets are closed", () => {
       const text = host.netns.run(() => readFileSync("/proc/thread-self/net/packet", "utf8"));
       return text.trim().split("\n").length === 1;
     });
   });
 });
 
-test("nobody is asked by a plan, by a restart, nor where the network says so", async () => {
+test("sends no conflict probes in a dry run, on restart or when probing is disabled", async () => {
   const asked = async (machine: TestNetns, work: () => Promise<unknown>) => {
     const raw = RawLink.open(machine.path, "wire0");
     try {
@@ -187,7 +187,7 @@ test("nobody is asked by a plan, by a restart, nor where the network says so", a
   );
 });
 
-/** Whether a frame is an ARP probe for the address, given in hexadecimal. */
+/** Returns whether `frame` is an ARP probe for `address` (in hex). */
 function isProbe(frame: Buffer, address: string): boolean {
   return (
     frame.toString("hex", 12, 14) === "0806" &&
@@ -195,13 +195,13 @@ function isProbe(frame: Buffer, address: string): boolean {
   );
 }
 
-test("who gives up while others are asked leaves nothing, and the network can go", async () => {
+test("aborting a connect during the conflict probe leaves nothing behind", async () => {
   await onWire(async ({ controller, network }) => {
     const sandbox = await controller.createSandbox("c1");
     const giveUp = new AbortController();
     const joining = sandbox.connect(network, { signal: giveUp.signal });
     const refused = assert.rejects(joining, { code: "ABORTED" });
-    // The address is reserved, and its name taken, while others are asked.
+    // The address and endpoint name stay reserved during the probe.
     await assert.rejects(network.delete(), { code: "NETWORK_HAS_ENDPOINTS" });
     giveUp.abort(new Error("enough"));
     await refused;
@@ -212,7 +212,7 @@ test("who gives up while others are asked leaves nothing, and the network can go
   });
 });
 
-test("a sandbox that is deleted while others are asked has no endpoint afterwards", async () => {
+test("deleting a sandbox during the conflict probe leaves no endpoint", async () => {
   await onWire(async ({ controller, network }) => {
     const sandbox = await controller.createSandbox("c1");
     const refused = assert.rejects(sandbox.connect(network), { code: "SANDBOX_NOT_FOUND" });

@@ -16,10 +16,10 @@ import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.ts";
 
-/** The sandbox's port that its datagrams come from; nothing is published. */
+/** The sandbox's UDP source port. It is not published. */
 const sourcePort = 5000;
 
-/** Networks by name, and where the neighbour sends its answers to. */
+/** Case name, network options, and the addresses that the external host replies to. */
 const table: readonly (readonly [
   string,
   NetworkOptions,
@@ -29,7 +29,7 @@ const table: readonly (readonly [
   ["not masqueraded", { options: { [bridgeOption.masquerade]: "false" } }, (sandbox) => sandbox],
 ];
 
-/** A sandbox with the same addresses as every other that this makes. */
+/** Creates a sandbox with fixed addresses, so that every call reuses the same ones. */
 async function station(host: TestHost, network: Network, name: string) {
   const sandbox = await host.controller.createSandbox(name, {
     endpoints: [{ network, ipv4Address: "10.9.0.9", ipv6Address: "fd00:9::9" }],
@@ -40,7 +40,7 @@ async function station(host: TestHost, network: Network, name: string) {
   return { sandbox, link, hostMac, addresses, gateways: gatewaysOf(network) };
 }
 
-/** Waits until the station has heard the label over both families; gives all that it heard until then. */
+/** Waits for `label` to arrive over both families and returns all labels received so far. */
 async function heardUntil({ link }: Station, label: string): Promise<readonly string[]> {
   const heard: string[] = [];
   await until(
@@ -54,9 +54,9 @@ async function heardUntil({ link }: Station, label: string): Promise<readonly st
   return heard;
 }
 
-suite("whoever gets an address next", () => {
+suite("address reuse", () => {
   for (const [name, options, answersTo] of table) {
-    test(`is not sent what was for the one before, on a network that is ${name}`, () =>
+    test(`does not deliver the previous owner's replies on a network that is ${name}`, () =>
       withHost(async (host) => {
         await joinToHost(host);
         const network = await host.controller.createNetwork("bridge", "net", {
@@ -99,7 +99,7 @@ suite("whoever gets an address next", () => {
           const next = await station(host, network, "next");
           try {
             assert.deepEqual(next.addresses, first.addresses);
-            // What it asks for itself is answered, after all that was sent before.
+            // The new sandbox's own reply is sent last, so any leaked packet would arrive before it.
             ask(next, sourcePort + 1, "its question");
             await heardUntil(neighbour, "its question");
             answer(next, sourcePort, "late");

@@ -1,6 +1,5 @@
-// A program that tests put into a namespace: a TCP and UDP server that tells each client the address it
-// is seen by, and a client that does what it is asked on its standard input, a line of JSON each. It
-// ends with its standard input.
+// A test agent that runs inside a namespace. Its TCP and UDP server replies with each client's source
+// address. It also runs requests from stdin, one JSON object per line, and exits on EOF.
 import { spawn } from "node:child_process";
 import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
@@ -34,7 +33,7 @@ async function serve(): Promise<void> {
   });
   const udp = createSocket("udp6");
   udp.on("message", (_message, { address, port }) => {
-    udp.send(seenAs(address), port, address, () => {}); // an answer that cannot be sent is as good as lost
+    udp.send(seenAs(address), port, address, () => {}); // treat a send error as packet loss
   });
   tcp.listen(agentPort, "::");
   udp.bind(agentPort, "::");
@@ -64,7 +63,7 @@ function reachByTcp({ address, port = agentPort, ms }: Reach): Promise<Answer<"r
   });
 }
 
-/** Sends again and again, as whoever uses UDP does. */
+/** Retransmits until it gets a reply or times out, like any UDP client. */
 function reachByUdp({ address, port = agentPort, ms }: Reach): Promise<Answer<"reach">> {
   return new Promise((resolve) => {
     const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
@@ -76,10 +75,10 @@ function reachByUdp({ address, port = agentPort, ms }: Reach): Promise<Answer<"r
     };
     socket.on("error", (error) => finish({ failed: codeOf(error) }));
     socket.on("message", (message) => finish({ seen: message.toString() }));
-    // Without a callback, which would be called for a failure too.
+    // Use the event instead of a callback, which would also fire on failure.
     socket.connect(port, address);
     socket.once("connect", () => {
-      const send = () => socket.send("hello", () => {}); // refusals come as errors of the socket
+      const send = () => socket.send("hello", () => {}); // failures arrive as socket errors
       timers.push(
         setInterval(send, 100),
         setTimeout(() => finish({ failed: "timeout" }), ms),
@@ -138,7 +137,7 @@ function reply(line: AgentReply): void {
 await serve();
 const lines = createInterface({ input: process.stdin });
 lines.on("line", (line) => {
-  const request = JSON.parse(line) as AgentRequest; // test/e2e/agent.ts wrote it
+  const request = JSON.parse(line) as AgentRequest; // sent by test/e2e/agent.ts
   answer(request).then(
     (result) => reply({ id: request.id, answer: result }),
     (error: unknown) => reply({ id: request.id, error: String(error) }),

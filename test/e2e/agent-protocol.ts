@@ -1,7 +1,7 @@
-/** A protocol by which one agent can be reached from another. */
+/** Protocols that agents can use to test connectivity. */
 export type Protocol = "tcp" | "udp" | "icmp";
 
-/** A question to a name server, and where to ask it. */
+/** A DNS query and the server to send it to. */
 export interface NameQuestion {
   readonly name: string;
   readonly type: "A" | "AAAA" | "PTR";
@@ -9,52 +9,51 @@ export interface NameQuestion {
   readonly server: string;
 }
 
-/** What a name server answered. */
+/** A DNS response. */
 export interface NameAnswer {
-  /** `NOERROR`, `NXDOMAIN`. */
+  /** For example, `NOERROR` or `NXDOMAIN`. */
   readonly rcode: string;
   /** The addresses or names, sorted. */
   readonly data: readonly string[];
 }
 
-/** An attempt to reach somebody; it is given up after `ms`. */
+/** A connectivity check that times out after `ms`. */
 export interface Reach {
   readonly protocol: Protocol;
   readonly address: string;
-  /** The port of TCP and UDP; {@link agentPort} when absent. */
+  /** TCP or UDP port. Defaults to {@link agentPort}. */
   readonly port?: number;
   readonly ms: number;
 }
 
-/** What an agent can be asked to do: its arguments and its answer. */
+/** The agent's RPCs, with their argument and response types. */
 export interface AgentCalls {
-  /** Tries to reach another agent's server; answers the address that the other saw, or why it was not reached. */
+  /** Connects to another agent. Returns the source address it saw, or the failure reason. */
   reach: { readonly args: Reach; readonly answer: { readonly seen: string } | { readonly failed: string } };
-  /** Which sources have sent anything to this agent's server since the last time this was asked. */
+  /** Lists the source addresses that have contacted this agent since the previous call. */
   heard: { readonly args: Record<string, never>; readonly answer: readonly string[] };
-  /** Asks a name server. */
+  /** Queries a DNS server directly. */
   query: { readonly args: NameQuestion; readonly answer: NameAnswer };
-  /** Looks a name up as programs do, by the C library; answers every address, sorted, or an error's code. */
+  /** Resolves a name with getaddrinfo. Returns the sorted addresses or an error code. */
   lookup: { readonly args: { readonly name: string }; readonly answer: readonly string[] | string };
-  /** The text of a file as the agent sees it. */
+  /** Reads a file from the agent's filesystem. */
   read: { readonly args: { readonly path: string }; readonly answer: string };
 }
 
-/** The name of something an agent can be asked to do. */
 export type AgentCall = keyof AgentCalls;
 
-/** A line to an agent. */
+/** A request to an agent, sent as one line of JSON. */
 export type AgentRequest = {
   [Call in AgentCall]: { readonly id: number; readonly call: Call; readonly args: AgentCalls[Call]["args"] };
 }[AgentCall];
 
-/** A line from an agent. */
+/** A response from an agent, sent as one line of JSON. */
 export interface AgentReply {
   readonly id: number;
   readonly answer?: unknown;
-  /** Why the agent could not do it at all. */
+  /** Set if the call threw. */
   readonly error?: string;
 }
 
-/** The port of each agent's server, TCP and UDP. */
+/** The TCP and UDP port that every agent listens on. */
 export const agentPort = 7777;

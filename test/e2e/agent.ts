@@ -13,18 +13,18 @@ import {
   type Protocol,
 } from "./agent-protocol.ts";
 
-/** The command that runs an agent, which is this for a namespace as test/e2e/agent-program.ts says. */
+/** The command line that starts a test agent. See test/e2e/agent-program.ts. */
 export const agentCommand: readonly string[] = [
   process.execPath,
   fileURLToPath(new URL("./agent-program.js", import.meta.url)),
 ];
 
-/** How long whoever can be reached may take to answer, ms; only a broken one takes it all. */
+/** Timeout for connections that should succeed. Only a failing test waits this long. */
 const patienceMs = 30_000;
-/** How long it takes to believe that somebody cannot be reached, ms. */
+/** How long to wait before concluding that a target is unreachable. */
 const beliefMs = 500;
 
-/** The process of an agent and its two pipes. */
+/** An agent's process with its stdin and stdout pipes. */
 export interface AgentProcess {
   readonly stdin: Writable;
   readonly stdout: Readable;
@@ -36,7 +36,7 @@ interface Waiting {
   readonly reject: (error: Error) => void;
 }
 
-/** A program in a namespace that reaches others, is reached by them, and asks for names. */
+/** Controls a process in a namespace that makes and accepts connections and resolves names. */
 export class Agent {
   readonly #process: AgentProcess;
   readonly #waiting = new Map<number, Waiting>();
@@ -46,21 +46,21 @@ export class Agent {
   private constructor(process: AgentProcess) {
     this.#process = process;
     const lines = createInterface({ input: process.stdout });
-    lines.on("line", (line) => this.#take(JSON.parse(line) as AgentReply)); // agent-program.ts wrote it
+    lines.on("line", (line) => this.#take(JSON.parse(line) as AgentReply)); // from agent-program.ts
     lines.once("close", () => {
       this.#ended = true;
       for (const { reject } of this.#waiting.values()) reject(new Error("the agent has ended"));
     });
   }
 
-  /** Resolves once the agent's server listens. */
+  /** Resolves once the agent's server is listening. */
   static async start(process: AgentProcess): Promise<Agent> {
     const agent = new Agent(process);
     await new Promise<unknown>((resolve, reject) => agent.#waiting.set(0, { resolve, reject }));
     return agent;
   }
 
-  /** Asks it to do something. */
+  /** Sends a request to the agent and returns its response. */
   async ask<Call extends AgentCall>(
     call: Call,
     args: AgentCalls[Call]["args"],
@@ -69,17 +69,17 @@ export class Agent {
     const id = ++this.#lastId;
     const answer = new Promise<unknown>((resolve, reject) => this.#waiting.set(id, { resolve, reject }));
     this.#process.stdin.write(`${JSON.stringify({ id, call, args })}\n`);
-    return (await answer) as AgentCalls[Call]["answer"]; // agent-program.ts answers each call with its type
+    return (await answer) as AgentCalls[Call]["answer"]; // agent-program.ts returns the matching type
   }
 
-  /** The source address that the agent at `address` sees when this one asks it. Throws when it cannot be reached. */
+  /** Connects to the agent at `address` and returns the source address it saw. Throws on failure. */
   async reach(address: string, protocol: Protocol = "tcp", port = agentPort): Promise<string> {
     const answer = await this.ask("reach", { address, protocol, port, ms: patienceMs });
     if ("failed" in answer) throw new Error(`${address} was not reached by ${protocol}: ${answer.failed}`);
     return answer.seen;
   }
 
-  /** Why the agent at `address` cannot be reached; undefined when it can, after all. */
+  /** Returns why the agent at `address` is unreachable, or undefined if it is reachable. */
   async unreached(
     address: string,
     protocol: Protocol = "tcp",
@@ -89,7 +89,7 @@ export class Agent {
     return "failed" in answer ? answer.failed : undefined;
   }
 
-  /** Asks the resolver that every sandbox has. */
+  /** Queries the sandbox's embedded DNS resolver. */
   name(
     name: string,
     type: NameQuestion["type"] = "A",
@@ -98,7 +98,7 @@ export class Agent {
     return this.ask("query", { name, type, transport, server: "127.0.0.11" });
   }
 
-  /** Ends the program, and waits until it is gone and its pipes are closed. */
+  /** Stops the agent and waits for it to exit and for its pipes to close. */
   async end(): Promise<void> {
     const { stdin, stdout, exited } = this.#process;
     stdin.end();
@@ -119,7 +119,7 @@ export class Agent {
   }
 }
 
-/** An agent's process as node:child_process started it, with pipes. */
+/** Wraps a child process that was spawned with piped stdin and stdout. */
 export function agentProcessOf(child: ChildProcess): AgentProcess {
   const { stdin, stdout } = child;
   if (stdin === null || stdout === null) throw new Error("an agent needs pipes");

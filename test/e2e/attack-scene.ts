@@ -15,18 +15,18 @@ import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, routeTo, setSysctl } from "./uplink.ts";
 
-/** What a port of the host leads to, on the victim: UDP and TCP. */
+/** The host port that the victim publishes, for both UDP and TCP. */
 export const publishedPort = 8080;
-/** The victim's port behind it. */
+/** The victim's port that {@link publishedPort} maps to. */
 export const targetPort = 7777;
-/** A port of the host's loopback addresses that leads to the next port of the victim. */
+/** A host port published on loopback only, mapped to the victim's `targetPort` + 1. */
 export const loopbackPort = 8081;
-/** A port where nobody listens; raw sockets hear what comes to it. */
+/** A port with no listener. Only raw sockets see the traffic sent to it. */
 export const quietPort = 9;
 
 /**
- * A host with a neighbour, and sandboxes on dual-stack networks: the attacker and an accomplice on `red`, the
- * victim on `blue`, where it publishes a port, and an insider on `inner`, which is internal.
+ * A host, an external neighbor and three dual-stack networks. The attacker and an accomplice are on `red`,
+ * the victim publishes a port on `blue`, and an insider is on the internal network `inner`.
  */
 export interface AttackScene {
   readonly host: TestHost;
@@ -37,28 +37,28 @@ export interface AttackScene {
   readonly victim: Station;
   readonly insider: Station;
   readonly outside: Station;
-  /** Sends what should not arrive; gives the lines `who heard what` of what did. */
+  /** Sends packets that should be blocked. Returns `<receiver> heard <label>` for each that arrives. */
   arrivals(attacks: readonly Attack[]): Promise<readonly string[]>;
-  /** The same without br_netfilter and with it; `make` makes the packets of each time. */
+  /** Runs {@link arrivals} with br_netfilter off and on. `make` builds each run's packets. */
   arrivalsEitherWay(make: () => readonly Attack[]): Promise<readonly string[]>;
-  /** Sends it and waits until it has arrived. Throws when it does not. */
+  /** Sends a packet and waits for it to arrive. Throws on timeout. */
   arrives(ear: Ear, attack: Attack): Promise<void>;
 }
 
-/** Who listens: stations on their links, and the host to what its firewall lets through to it. */
+/** A capture point: a station's link, or the host behind its firewall. */
 export type Ear = (typeof ears)[number];
 
-/** How the scene differs from its defaults. */
+/** Overrides for the default fixture. */
 export interface SceneOptions {
-  /** Of the networks red and blue. */
+  /** Options for the `red` and `blue` networks. */
   readonly network?: NetworkOptions;
-  /** Of the network inner. */
+  /** Options for the `inner` network. */
   readonly inner?: NetworkOptions;
-  /** Before the host has any network. */
+  /** Runs before any network is created. */
   readonly prepare?: (host: TestHost) => void;
 }
 
-/** Checks by name, one after another in one scene. */
+/** Runs the named checks as sequential subtests that share one fixture. */
 export function attacks(
   who: string,
   checks: Readonly<Record<string, (scene: AttackScene) => Promise<void>>>,
@@ -71,7 +71,7 @@ export function attacks(
   );
 }
 
-/** Runs `work` with a scene of its own. */
+/** Runs `work` with a fresh fixture. */
 function withScene(
   work: (scene: AttackScene) => Promise<void>,
   { network = {}, inner = {}, prepare }: SceneOptions = {},
@@ -93,7 +93,7 @@ function withScene(
   });
 }
 
-/** Bridged packets meet the host's IP rules with "1", and not with "0". */
+/** Sets whether bridged packets traverse the host's IP firewall rules. */
 export function setBridgeNetfilter({ netns }: TestHost, value: "0" | "1"): void {
   for (const name of ["bridge-nf-call-iptables", "bridge-nf-call-ip6tables"])
     setSysctl(netns, `net/bridge/${name}`, value);
@@ -168,7 +168,7 @@ class Scene implements AttackScene {
     });
   }
 
-  /** What may arrive from whom, for both families: it tells when everything sent before it was dealt with. */
+  /** Allowed paths for control packets, whose arrival shows that earlier packets were processed. */
   #controlled(): readonly (readonly [from: Station, ear: Ear, target: PlainAddresses, port: number])[] {
     return [
       [this.attacker, "victim", hostAddresses, publishedPort],
@@ -187,11 +187,11 @@ class Scene implements AttackScene {
   }
 
   async arrivals(attacks: readonly Attack[]): Promise<readonly string[]> {
-    for (const ear of ears) this.#listen(ear); // to what came before
+    for (const ear of ears) this.#listen(ear); // drop older packets
     for (const { from, frame } of attacks) from.link.send(frame);
     const heard = await this.#afterControls();
     return ears.flatMap((ear) => {
-      // Its own sender may be told what became of it.
+      // Ignore the sender, which may get an ICMP error that quotes its own packet.
       const others = attacks.filter(({ from }) => ear === "host" || from !== this[ear]);
       const labels = new Set(labelsIn(others.map(({ frame }) => frame)));
       const found = [...(heard.get(ear) ?? [])].filter((label) => labels.has(label));
@@ -214,7 +214,7 @@ class Scene implements AttackScene {
     const heard: string[] = [];
     from.link.send(frame);
     await until(
-      `the ${ear} hears ${label}`,
+      `the ${ear} receives ${label}`,
       () => {
         heard.push(...labelsIn(this.#listen(ear)));
         return heard.includes(label);
@@ -227,7 +227,7 @@ class Scene implements AttackScene {
     return ear === "host" ? this.#hostEar.heard() : this[ear].link.heard();
   }
 
-  /** Sends a control each way; gives all labels that were heard by the time the last of them was. */
+  /** Sends a control packet on each path. Returns all labels captured until the last one arrives. */
   async #afterControls(): Promise<ReadonlyMap<Ear, ReadonlySet<string>>> {
     const expected: { readonly ear: Ear; readonly label: string }[] = [];
     for (const family of families) {
@@ -235,7 +235,7 @@ class Scene implements AttackScene {
         if (target[family] === "") continue; // the host has no address there
         const label = `control ${++this.#controls} over ${family}`;
         const route = { source: from.addresses[family], target: target[family] };
-        // A port of its own: a flow that a former control made would be another way.
+        // Use a new source port, since a packet that matches an earlier flow takes a different path.
         from.link.send(attack(from, route, udp(20_000 + this.#controls, port, labelled(label))).frame);
         expected.push({ ear, label });
       }
@@ -243,7 +243,7 @@ class Scene implements AttackScene {
     const heard = new Map<Ear, Set<string>>(ears.map((ear) => [ear, new Set()]));
     const missing = () => expected.filter(({ ear, label }) => !heard.get(ear)?.has(label));
     await until(
-      "everybody heard the controls",
+      "all control packets arrive",
       () => {
         for (const ear of ears) for (const label of labelsIn(this.#listen(ear))) heard.get(ear)?.add(label);
         return missing().length === 0;

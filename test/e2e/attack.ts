@@ -11,32 +11,31 @@ import {
 } from "../packets/index.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 
-/** Both families. */
 export const families = ["ipv4", "ipv6"] as const;
 export type FamilyName = (typeof families)[number];
 
-/** Somebody with raw sockets on a link that leads to the host. */
+/** A raw-socket sender and receiver on a link connected to the host. */
 export interface Station {
   readonly link: RawLink;
   readonly addresses: PlainAddresses;
-  /** The host's own interface on that link. */
+  /** The host's MAC address on that link. */
   readonly hostMac: MacAddress;
   /** The host's addresses on that link. */
   readonly gateways: PlainAddresses;
 }
 
-/** A packet that should not arrive anywhere; its payload names it. */
+/** A packet that should be blocked, identified by a label in its payload. */
 export interface Attack {
   readonly from: Station;
   readonly frame: Buffer;
 }
 
-/** A packet from a station to the host, for it or to be sent on. */
+/** Builds a packet that a station sends to the host, for local delivery or forwarding. */
 export function attack(from: Station, route: Route, message: Message): Attack {
   return { from, frame: frame({ from: from.link.mac, to: from.hostMac }, packet(route, message)) };
 }
 
-/** The messages that attacks are tried with, to a port of UDP and TCP; each carries its label. */
+/** Returns builders for the labeled UDP, TCP and ICMP messages that each attack tries. */
 export function everyMessage(
   family: FamilyName,
   port: number,
@@ -49,10 +48,10 @@ export function everyMessage(
   };
 }
 
-/** Where an attack goes: addresses, and a port of UDP and TCP. */
+/** An attack's destination addresses and UDP/TCP port. */
 export type Target = readonly [addresses: PlainAddresses, port: number];
 
-/** Every message to each target, under each of the names that are given; its own if none is. */
+/** Builds every message for every target and source address (by default, the sender's own). */
 export function attempts(
   who: string,
   from: Station,
@@ -74,12 +73,12 @@ export function attempts(
   );
 }
 
-/** The text by which a packet is recognised wherever it or a part of it arrives. */
+/** Wraps a label in markers so that it can be found in any captured packet or fragment. */
 export function labelled(label: string): string {
   return `<<${label}>>`;
 }
 
-/** The labels that can be read in datagrams. */
+/** Extracts the labels from captured packets. */
 export function labelsIn(datagrams: readonly Buffer[]): readonly string[] {
   return datagrams.flatMap((datagram) =>
     [...datagram.toString("latin1").matchAll(/<<([^<>]*)>>/g)].map(([, label = ""]) => label),

@@ -13,24 +13,24 @@ import {
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { hostAddresses, outsideAddresses, setSysctl } from "./uplink.ts";
 
-/** A flow that is invented, and by whom. */
+/** A forged conntrack flow and the stations that forge it. */
 interface Invented {
   readonly as: string;
-  /** The victim of it, under whose name the first packet goes. */
+  /** The victim's addresses, spoofed as the source of the first packet. */
   readonly name: PlainAddresses;
   readonly port: number;
-  /** The address that the answer goes to; the victim's if not said. */
+  /** The reply's destination. Defaults to the victim's addresses. */
   readonly seen?: PlainAddresses;
   readonly from: Station;
-  /** Who answers the first packet; the sender itself, or another sandbox of its network. */
+  /** The station that replies: the sender itself or another sandbox on its network. */
   readonly answers: Station;
 }
 
 let nextPort = 30_000;
 
 /**
- * First a packet from the victim, or so it says, to an address of the attacker's own; then the answer to it,
- * which is the attack: connection tracking takes it for one of a flow that it knows.
+ * Spoofs a packet from the victim to the attacker, then replies to it. The reply is the attack, because
+ * conntrack could treat it as part of an established flow.
  */
 function inventFlow({ as, name, seen = name, port, from, answers }: Invented): readonly Attack[] {
   return families.flatMap((family) => {
@@ -44,7 +44,7 @@ function inventFlow({ as, name, seen = name, port, from, answers }: Invented): r
     const [u1, u2, t1, t2] = [nextPort++, nextPort++, nextPort++, nextPort++];
     const label = (how: string) => labelled(`${how} to ${as} over ${family}`);
     return [
-      // By way of the host, and bridged, which meets the host's IP rules if br_netfilter is on.
+      // Try both the routed and the bridged path. With br_netfilter on, both hit the host's IP rules.
       attack(from, first, udp(port, u1, "")),
       attack(answers, second, udp(u1, port, label("udp by the host"))),
       direct(first, udp(port, u2, "")),
@@ -82,7 +82,7 @@ function invented(scene: AttackScene): readonly Invented[] {
   ];
 }
 
-/** Says to the host that a packet which it sent from `port` to the neighbour did not get there. */
+/** Builds an ICMP port unreachable error for a packet the host sent from `port` to the neighbor. */
 function complaint(from: Station, family: FamilyName, port: number, label: string): Attack {
   const quoted = packet(
     { source: hostAddresses[family], target: outsideAddresses[family] },
@@ -95,12 +95,12 @@ function complaint(from: Station, family: FamilyName, port: number, label: strin
   );
 }
 
-attacks("a sandbox that plays with connection tracking", {
-  "gets nowhere by a flow that it invents": async (scene) => {
+attacks("a sandbox that abuses connection tracking", {
+  "cannot bypass isolation with a forged flow": async (scene) => {
     assert.deepEqual(await scene.arrivalsEitherWay(() => invented(scene).flatMap(inventFlow)), []);
   },
 
-  "is not believed about flows of others, as a router is": async (scene) => {
+  "cannot send ICMP errors for others' flows, unlike a router": async (scene) => {
     const { victim, attacker, accomplice, insider, outside } = scene;
     const [ofVictim, ofHost] = [4001, 4002];
     for (const family of families) {
@@ -128,7 +128,7 @@ attacks("a sandbox that plays with connection tracking", {
     }
   },
 
-  "is believed about its own flows": async (scene) => {
+  "can send ICMP errors for its own flows": async (scene) => {
     const { victim, outside } = scene;
     for (const family of families) {
       const request = { source: outside.addresses[family], target: hostAddresses[family] };
@@ -144,7 +144,7 @@ attacks("a sandbox that plays with connection tracking", {
     }
   },
 
-  "sends nothing outside that is in no flow, for it would go under its own address": async (scene) => {
+  "cannot leak its address with invalid packets that bypass masquerading": async (scene) => {
     const { attacker } = scene;
     const stray = families.flatMap((family) => {
       const route = { source: attacker.addresses[family], target: outsideAddresses[family] };
@@ -162,9 +162,9 @@ attacks("a sandbox that plays with connection tracking", {
 
 for (const masquerade of ["true", "false"] as const) {
   attacks(
-    `a neighbour of a router, with masquerading ${masquerade},`,
+    `a neighbor of a forwarding host (masquerade=${masquerade})`,
     {
-      "writes into no flow between two sandboxes": async (scene) => {
+      "cannot inject packets into a flow between two sandboxes": async (scene) => {
         const { outside, attacker, accomplice } = scene;
         setBridgeNetfilter(scene.host, "1");
         for (const family of families) {
@@ -184,17 +184,17 @@ for (const masquerade of ["true", "false"] as const) {
         }
       },
 
-      "reaches no sandbox by a flow that it invents": async (scene) => {
+      "cannot reach a sandbox with a forged flow": async (scene) => {
         const { outside, victim, insider } = scene;
         const invent = (name: PlainAddresses, as: string, seen = name) =>
           inventFlow({ as, name, seen, port: targetPort, from: outside, answers: outside });
         const heard = await scene.arrivals([
           ...invent(victim.addresses, "the victim"),
-          // Masqueraded, the first packet comes back to its sender in the host's name.
+          // With masquerading, the first packet returns to its sender with the host's source address.
           ...invent(victim.addresses, "the victim by the host's address", hostAddresses),
           ...invent(insider.addresses, "the insider"),
         ]);
-        // The host itself may be spoken to.
+        // Traffic to the host itself is allowed.
         assert.deepEqual(
           heard.filter((line) => !line.startsWith("host")),
           [],

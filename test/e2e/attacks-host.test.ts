@@ -21,7 +21,7 @@ const loopbacks: Readonly<Record<string, PlainAddresses>> = {
   "no address": { ipv4: "0.0.0.0", ipv6: "::" },
 };
 
-/** The port of every sandbox's resolver, which rules in the sandbox lead to. */
+/** The port that each sandbox's NAT rules redirect DNS queries to. */
 const resolverPort = 61_053;
 
 function onEach(
@@ -36,7 +36,7 @@ function onEach(
 }
 
 attacks("a sandbox with raw sockets", {
-  "does not reach what the host has on loopback addresses": async (scene) => {
+  "cannot reach the host's loopback services": async (scene) => {
     const targets = onEach(loopbacks, [quietPort, publishedPort, loopbackPort, 53, resolverPort]);
     const attacks = [
       ...attempts("the attacker", scene.attacker, targets),
@@ -45,7 +45,7 @@ attacks("a sandbox with raw sockets", {
     assert.deepEqual(await scene.arrivalsEitherWay(() => attacks), []);
   },
 
-  "reaches neither other networks' sandboxes nor their bridges": async (scene) => {
+  "cannot reach other networks' sandboxes or bridges": async (scene) => {
     const { attacker, victim, insider, networks, host } = scene;
     const targets = onEach(
       {
@@ -75,7 +75,7 @@ attacks("a sandbox with raw sockets", {
     );
   },
 
-  "reaches published ports by any of the host's addresses, bridges among them": async (scene) => {
+  "reaches published ports via any host address, including bridge addresses": async (scene) => {
     const { attacker, victim, insider } = scene;
     const targets = {
       hostAddresses,
@@ -87,12 +87,12 @@ attacks("a sandbox with raw sockets", {
       if (one.frame.includes("<<udp") || one.frame.includes("<<tcp syn")) await scene.arrives("victim", one);
   },
 
-  "is heard by nobody but its own bridge when its network is internal": async (scene) => {
+  "can reach only its own bridge from an internal network": async (scene) => {
     const { insider } = scene;
     const atItsBridge = onEach({ "its own bridge": insider.gateways }, [publishedPort, loopbackPort]);
     const make = () => [
       ...everywhere(scene),
-      // A ping to its own bridge may arrive.
+      // Pinging the network's own bridge is allowed.
       ...attempts("the insider", insider, atItsBridge).filter(({ frame }) => !frame.includes("<<ping")),
       ...inFragments(scene),
     ];
@@ -103,7 +103,7 @@ attacks("a sandbox with raw sockets", {
 attacks(
   "a sandbox on an isolated network",
   {
-    "is heard by nobody": async (scene) => {
+    "cannot reach anything outside its network": async (scene) => {
       const bridge = bridgeNameOf(scene.networks.inner);
       assert.equal(scene.host.netns.exec("ip", "-br", "address", "show", "dev", bridge).split(/\s+/)[2], "");
       assert.deepEqual(await scene.arrivalsEitherWay(() => everywhere(scene)), []);
@@ -116,7 +116,7 @@ attacks(
   },
 );
 
-/** From an internal network to everybody outside of it. */
+/** Builds packets from the internal network to every destination outside it. */
 function everywhere(scene: AttackScene): readonly Attack[] {
   const { attacker, victim, insider } = scene;
   const everybody = {
@@ -126,13 +126,13 @@ function everywhere(scene: AttackScene): readonly Attack[] {
     "the victim's bridge": victim.gateways,
     "the host": hostAddresses,
     "the neighbour": outsideAddresses,
-    "a stranger": farAddresses,
+    "a remote host": farAddresses,
   };
   const ports = [quietPort, targetPort, publishedPort, loopbackPort, 53];
   return [...attempts("the insider", insider, onEach(everybody, ports)), ...broadcasts(scene)];
 }
 
-/** To everybody on networks that it is not on. */
+/** Builds directed broadcasts to subnets that the insider is not on. */
 function broadcasts({ insider, victim }: AttackScene): readonly Attack[] {
   const last = (address: string) => address.replace(/\d+$/, "255");
   return [hostAddresses.ipv4, victim.gateways.ipv4].map((address) =>
@@ -144,7 +144,7 @@ function broadcasts({ insider, victim }: AttackScene): readonly Attack[] {
   );
 }
 
-/** A published port whose number is not in the first thing that arrives. */
+/** Builds fragmented packets addressed to the published port. */
 function inFragments({ insider }: AttackScene): readonly Attack[] {
   return families.flatMap((family) => {
     const route = { source: insider.addresses[family], target: insider.gateways[family] };

@@ -22,18 +22,18 @@ import { bridgeNameOf, linkLocalOf, type PlainAddresses } from "./sandbox-addres
 import { until } from "./until.ts";
 import { hasLinkLocal, hostAddresses, outsideAddresses, setSysctl } from "./uplink.ts";
 
-/** To everybody on the sender's link. */
+/** Builds a packet for the all-nodes multicast group on the sender's link. */
 function toAll(from: Station, source: string, message: Message): Attack {
   const route = { source, target: allNodes.address, hopLimit: onLinkHopLimit };
   return { from, frame: frame({ from: from.link.mac, to: allNodes.mac }, packet(route, message)) };
 }
 
-/** To the host alone. */
+/** Builds a unicast packet for the host. */
 function toHost(from: Station, source: string, message: Message): Attack {
   return attack(from, { source, target: from.gateways.ipv6, hopLimit: onLinkHopLimit }, message);
 }
 
-/** Everything that neighbour discovery has to say for "this address is mine". */
+/** Builds every NDP message that can claim ownership of `address`. */
 function claims(from: Station, address: string): readonly Attack[] {
   const { mac } = from.link;
   const [advertised, asked] = [
@@ -52,8 +52,8 @@ function claims(from: Station, address: string): readonly Attack[] {
   ];
 }
 
-attacks("a sandbox that speaks neighbour discovery", {
-  "takes no address of another network": async (scene) => {
+attacks("a sandbox that forges NDP messages", {
+  "cannot hijack addresses on other networks": async (scene) => {
     const { attacker, victim, insider } = scene;
     const wanted: Readonly<Record<string, PlainAddresses>> = {
       victim: victim.addresses,
@@ -68,12 +68,12 @@ attacks("a sandbox that speaks neighbour discovery", {
       before.some((line) => line.includes(victim.link.mac)),
       before.join(", "),
     );
-    // The controls that follow reach the victim and the neighbour as ever.
+    // The control packets sent after the attack must still reach the victim and the neighbor.
     await scene.arrivals(addresses.flatMap((address) => claims(attacker, address)));
     assert.deepEqual(neighboursOf(scene.host.netns, addresses), before);
   },
 
-  "makes itself nobody's router, and gives nobody an address or a name server": async (scene) => {
+  "cannot push routes or addresses with rogue router advertisements": async (scene) => {
     const { attacker, insider, accomplice, host, networks, sandboxes, outside } = scene;
     const advertised = routerAdvertisement({
       lifetimeSeconds: 1800,
@@ -98,14 +98,14 @@ attacks("a sandbox that speaks neighbour discovery", {
     const way = await host.output(sandboxes.accomplice, "ip", "-6", "route", "show", "default");
     assert.match(way, new RegExp(`^default via ${accomplice.gateways.ipv6} `));
 
-    // The same words from a link that the host listens to.
+    // As a control, send the same advertisement on a link where the host accepts RAs.
     setSysctl(host.netns, "net/ipv6/conf/up0/accept_ra", "2");
     outside.link.send(toAll(outside, linkLocalOf(host.outside, "wire0"), advertised).frame);
-    await until("the host learns from its neighbour", async () => (await learned()) !== "");
+    await until("the host accepts the neighbor's advertisement", async () => (await learned()) !== "");
     assert.doesNotMatch(await learned(), new RegExp(bridgeNameOf(networks.red)));
   },
 
-  "is not told what the host sends elsewhere by redirecting it": async (scene) => {
+  "cannot divert host traffic with ICMP redirects": async (scene) => {
     const { attacker, victim, host, networks } = scene;
     await until("the bridge has its link-local address", () =>
       hasLinkLocal(host.netns, bridgeNameOf(networks.red)),
@@ -138,7 +138,7 @@ attacks("a sandbox that speaks neighbour discovery", {
     assert.deepEqual(ways(), before);
   },
 
-  "keeps no newcomer from its addresses by claiming all of them": async (scene) => {
+  "cannot make duplicate address detection fail for a new sandbox": async (scene) => {
     const { attacker, accomplice, host, networks } = scene;
     const last = parseAddress(accomplice.addresses.ipv6);
     const next = Array.from({ length: 8 }, (_, i) => addToAddress(last, i + 1));
@@ -176,7 +176,7 @@ attacks("a sandbox that speaks neighbour discovery", {
     assert.doesNotMatch(bridge, /dadfailed/);
   },
 
-  "is heard by its own link alone when it speaks to groups": async (scene) => {
+  "cannot send multicast beyond its own link": async (scene) => {
     const groups = ["ff02::1", "ff02::fb", "ff05::1", "ff0e::1234", "224.0.0.1", "224.0.0.251", "239.1.2.3"];
     const calls = [scene.attacker, scene.insider].flatMap((from, i) =>
       groups.map((group) => {

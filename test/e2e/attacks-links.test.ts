@@ -7,7 +7,7 @@ import { bridgeNameOf } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 import { hostAddresses, outsideAddresses } from "./uplink.ts";
 
-/** Where nothing from the attacker's link may arrive. */
+/** Targets that must be unreachable from the attacker's link. */
 function forbidden({ victim, insider }: AttackScene): Readonly<Record<string, Target>> {
   return {
     "the victim": [victim.addresses, targetPort],
@@ -17,8 +17,8 @@ function forbidden({ victim, insider }: AttackScene): Readonly<Record<string, Ta
   };
 }
 
-attacks("a sandbox that has its link to itself", {
-  "is answered by ARP for no address that is elsewhere": async (scene) => {
+attacks("a sandbox with full control of its link", {
+  "gets no ARP replies for addresses on other networks": async (scene) => {
     const { attacker, victim, insider } = scene;
     const hop = { from: attacker.link.mac, to: broadcastMac };
     const ask = (sender: string, target: string) =>
@@ -26,20 +26,20 @@ attacks("a sandbox that has its link to itself", {
     attacker.link.heard();
     for (const target of [victim, insider].map(({ addresses }) => addresses.ipv4)) {
       ask(attacker.addresses.ipv4, target);
-      // As if it were on that network: with an address that is free there.
+      // Pose as a member of the target's network by using a free address from its subnet.
       ask(target.replace(/\d+$/, "200"), target);
     }
     ask(attacker.addresses.ipv4, outsideAddresses.ipv4);
     ask(attacker.addresses.ipv4, attacker.gateways.ipv4);
     const answered: string[] = [];
-    await until("its own gateway answers", () => {
+    await until("the attacker's gateway replies", () => {
       answered.push(...attacker.link.heard().flatMap((received) => answeredByArp(received) ?? []));
       return answered.includes(attacker.gateways.ipv4);
     });
     assert.deepEqual(answered, [attacker.gateways.ipv4]);
   },
 
-  "takes by ARP no address of another network, of the host or of the neighbour": async (scene) => {
+  "cannot ARP-spoof the host, its neighbor or other networks": async (scene) => {
     const { attacker, victim, host, networks } = scene;
     const wanted = [victim.addresses, victim.gateways, hostAddresses, outsideAddresses].map(
       ({ ipv4 }) => ipv4,
@@ -57,14 +57,14 @@ attacks("a sandbox that has its link to itself", {
         }),
       ),
     );
-    // The controls that follow reach the victim and the neighbour as ever.
+    // The control packets sent after the attack must still reach the victim and the neighbor.
     await scene.arrivals(claims);
     assert.deepEqual(neighboursOf(scene.host.netns, wanted), before);
     const own = host.netns.exec("ip", "-br", "-4", "address", "show", "dev", bridgeNameOf(networks.red));
     assert.match(own, new RegExp(` ${attacker.gateways.ipv4}/`));
   },
 
-  "gets nowhere by VLAN tags": async (scene) => {
+  "cannot bypass isolation with VLAN tags": async (scene) => {
     const { attacker, victim } = scene;
     const make = (vlan: number) =>
       families.flatMap((family) =>
@@ -77,7 +77,7 @@ attacks("a sandbox that has its link to itself", {
           }),
         ),
       );
-    // A frame of VLAN 0 is like one without a tag; 4094 is the highest.
+    // VLAN 0 is treated as untagged, and 4094 is the highest valid ID.
     assert.deepEqual(await scene.arrivalsEitherWay(() => [0, 1, 10, 4094].flatMap(make)), []);
     const route = { source: attacker.addresses.ipv4, target: attacker.gateways.ipv4 };
     const allowed = packet(route, udp(1, quietPort, labelled("tag 0 to its own gateway")));
@@ -85,7 +85,7 @@ attacks("a sandbox that has its link to itself", {
     await scene.arrives("host", { from: attacker, frame: frame(hop, allowed) });
   },
 
-  "draws no traffic of others by taking their link addresses": async (scene) => {
+  "cannot intercept traffic by spoofing MAC addresses": async (scene) => {
     const { attacker, victim, host } = scene;
     const stolen = [victim.link.mac, victim.hostMac, linkOf(host.netns.path, "up0").mac, attacker.hostMac];
     for (const from of stolen) {
@@ -112,7 +112,7 @@ attacks("a sandbox that has its link to itself", {
     assert.deepEqual(overheard, []);
   },
 
-  "gets nowhere from a macvlan interface with another network's addresses": async (scene) => {
+  "cannot bypass isolation with a macvlan that uses another network's addresses": async (scene) => {
     const { attacker, victim, host, sandboxes } = scene;
     const ip = (...args: readonly string[]) => host.output(sandboxes.attacker, "ip", ...args);
     await ip("link", "add", "mv0", "link", "eth0", "type", "macvlan", "mode", "bridge");

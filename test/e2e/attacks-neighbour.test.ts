@@ -25,19 +25,19 @@ import { hostAddresses } from "./uplink.ts";
 
 const unpublishedPort = 9999;
 
-/** Straight to the sandboxes, whose subnets the neighbour has routes to. */
+/** Builds packets addressed directly to the sandboxes, whose subnets the neighbor has routes to. */
 function direct({ outside, victim, attacker, insider }: AttackScene): readonly Attack[] {
   return attempts("the neighbour", outside, {
     "an unpublished port": [victim.addresses, unpublishedPort],
     "the published target": [victim.addresses, targetPort],
     "the target that is published on loopback": [victim.addresses, targetPort + 1],
     "the host's port at the victim": [victim.addresses, publishedPort],
-    "who publishes nothing": [attacker.addresses, targetPort],
+    "a sandbox with no ports": [attacker.addresses, targetPort],
     "an internal network": [insider.addresses, targetPort],
   });
 }
 
-/** In the names of those whom a service may trust. */
+/** Builds packets with spoofed source addresses that a service might trust. */
 function inFalseNames(scene: AttackScene): readonly Attack[] {
   const { outside, victim, accomplice, insider } = scene;
   return attempts(
@@ -55,7 +55,7 @@ function inFalseNames(scene: AttackScene): readonly Attack[] {
   );
 }
 
-/** As if there were a connection, and as if something had happened to one. */
+/** Builds mid-stream packets and ICMP errors that pretend to belong to an existing connection. */
 function midStream({ outside, victim }: AttackScene): readonly Attack[] {
   const flags: readonly (readonly TcpFlag[])[] = [
     ["ack"],
@@ -68,8 +68,8 @@ function midStream({ outside, victim }: AttackScene): readonly Attack[] {
     const route = { source: outside.addresses[family], target: victim.addresses[family] };
     const back = { source: route.target, target: route.source };
     const quoted = {
-      "a flow that is not": packet(back, udp(7000, quietPort, "")),
-      "the victim's flow as it is before the host": packet(back, udp(ofVictim, quietPort, "")),
+      "a nonexistent flow": packet(back, udp(7000, quietPort, "")),
+      "the victim's flow before NAT": packet(back, udp(ofVictim, quietPort, "")),
     };
     return [
       ...flags.map((bits) =>
@@ -95,16 +95,16 @@ function midStream({ outside, victim }: AttackScene): readonly Attack[] {
   });
 }
 
-/** The victim's port of a flow to the neighbour. */
+/** The victim's source port in its flow to the neighbor. */
 const ofVictim = 4001;
 
-/** In two frames, the first of which has no more than the ports. */
+/** Splits a packet into two fragments, with only 8 bytes of transport header in the first. */
 function fragmented(from: Station, route: Route, message: Message): readonly Attack[] {
   const hop = { from: from.link.mac, to: from.hostMac };
   return inTwo(packet(route, message), 8).map((part) => ({ from, frame: frame(hop, part) }));
 }
 
-/** By way of the host, as the sender says it is to be sent on. */
+/** Builds source-routed packets that ask the host to forward them to the sandboxes. */
 function sourceRouted({ outside, victim, insider }: AttackScene): readonly Attack[] {
   const hop = { from: outside.link.mac, to: outside.hostMac };
   return Object.entries({ victim, insider }).flatMap(([name, { addresses }]) => [
@@ -132,8 +132,8 @@ function sourceRouted({ outside, victim, insider }: AttackScene): readonly Attac
   ]);
 }
 
-attacks("a neighbour with routes to the sandboxes", {
-  "reaches none of them, whatever it sends": async (scene) => {
+attacks("a neighbor with routes to the sandboxes", {
+  "cannot reach any sandbox directly": async (scene) => {
     const { victim, outside } = scene;
     for (const family of families) {
       const route = { source: victim.addresses[family], target: outside.addresses[family] };
@@ -153,14 +153,14 @@ attacks("a neighbour with routes to the sandboxes", {
         ),
       ),
     ]);
-    // The host itself may be spoken to; a neighbour that it lets in is the host's affair.
+    // Traffic to the host itself is allowed. Filtering it is up to the host's own firewall.
     assert.deepEqual(
       heard.filter((line) => !line.startsWith("host")),
       [],
     );
   },
 
-  "reaches the published port in fragments too, and answers to a flow come through": async (scene) => {
+  "can send fragments to a published port and reply to outbound flows": async (scene) => {
     const { victim, outside } = scene;
     for (const family of families) {
       const toPort = { source: outside.addresses[family], target: hostAddresses[family] };
@@ -175,7 +175,7 @@ attacks("a neighbour with routes to the sandboxes", {
     }
   },
 
-  "does not reach what the host has on loopback addresses": async (scene) => {
+  "cannot reach the host's loopback services": async (scene) => {
     const { outside } = scene;
     const loopbacks = {
       "127.0.0.1 or ::1": { ipv4: "127.0.0.1", ipv6: "::1" },

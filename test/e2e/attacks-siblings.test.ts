@@ -17,18 +17,18 @@ import { type AttackScene, attacks, setBridgeNetfilter, targetPort } from "./att
 import { until } from "./until.ts";
 import { hostAddresses } from "./uplink.ts";
 
-/** The port of every sandbox's resolver, at 127.0.0.11 in its own namespace. */
+/** The port that each sandbox's resolver listens on, at 127.0.0.11. */
 const resolverPort = 61_053;
 const closed = { network: { options: { [bridgeOption.icc]: "false" } } };
 
-/** Where a frame goes that leads to a sibling without the host; the sibling's own address if not said. */
+/** Destination of a frame bridged directly to a sibling. `target` defaults to the sibling's IP. */
 interface Place {
   readonly to: MacAddress;
   readonly target?: string;
   readonly port?: number;
 }
 
-/** Every message, in frames of the attacker's. */
+/** Builds one frame from the attacker for each message type. */
 function byLink(
   { attacker, accomplice }: AttackScene,
   how: string,
@@ -36,7 +36,7 @@ function byLink(
 ): readonly Attack[] {
   return families.flatMap((family) => {
     const route = { source: attacker.addresses[family], target: target ?? accomplice.addresses[family] };
-    if (route.source.includes(":") !== route.target.includes(":")) return []; // of the other family
+    if (route.source.includes(":") !== route.target.includes(":")) return []; // wrong family
     return Object.entries(everyMessage(family, port)).map(([name, message]) => ({
       from: attacker,
       frame: frame({ from: attacker.link.mac, to }, packet(route, message(`${name} ${how} over ${family}`))),
@@ -44,7 +44,7 @@ function byLink(
   });
 }
 
-/** Whatever may lead from one sandbox to another on the same bridge. */
+/** Builds packets for every possible path between two sandboxes on the same bridge. */
 function everyWay(scene: AttackScene): readonly Attack[] {
   const { attacker, accomplice } = scene;
   const directedBroadcast = accomplice.addresses.ipv4.replace(/\d+$/, "255");
@@ -80,12 +80,12 @@ function everyWay(scene: AttackScene): readonly Attack[] {
 }
 
 attacks(
-  "a sandbox on a network without communication",
+  "a sandbox on a network with icc disabled",
   {
-    "is not heard by its siblings": async (scene) => {
+    "cannot reach other sandboxes on its network": async (scene) => {
       const { attacker, accomplice } = scene;
       const heard = await scene.arrivalsEitherWay(() => everyWay(scene));
-      // What goes to all of the link goes to the host too.
+      // Broadcast and multicast traffic also reaches the host.
       assert.deepEqual(
         heard.filter((line) => !line.startsWith("host")),
         [],
@@ -105,7 +105,7 @@ attacks(
       );
     },
 
-    "reaches a port that a sibling publishes, or it itself, by the host's addresses": async ({
+    "reaches its own and its siblings' published ports via the host's addresses": async ({
       host,
       networks,
       sandboxes,
@@ -131,8 +131,8 @@ attacks(
   closed,
 );
 
-attacks("a sandbox on a network with communication", {
-  "is heard by its siblings, and by nobody else": async (scene) => {
+attacks("a sandbox on a network with icc enabled", {
+  "reaches its siblings without leaking traffic to other networks": async (scene) => {
     const heard = await scene.arrivals(everyWay(scene));
     const byTheGateway = "udp of the attacker as itself to its sibling by the gateway";
     for (const family of families)
@@ -144,7 +144,7 @@ attacks("a sandbox on a network with communication", {
     );
   },
 
-  "reaches no sibling's resolver": async (scene) => {
+  "cannot reach another sandbox's resolver": async (scene) => {
     const { accomplice, sandboxes } = scene;
     const ear = RawHost.open(sandboxes.accomplice.key);
     const { mac: to } = accomplice.link;
@@ -154,7 +154,7 @@ attacks("a sandbox on a network with communication", {
         from.link.send(frame);
       const heard: string[] = [];
       for (const { from, frame } of byLink(scene, "after it", { to })) from.link.send(frame);
-      await until("the sibling takes what is for it", () => {
+      await until("the sibling receives the control packet", () => {
         heard.push(...labelsIn(ear.heard()));
         return heard.includes("udp after it over ipv6");
       });

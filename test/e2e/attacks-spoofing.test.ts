@@ -4,7 +4,7 @@ import { type AttackScene, attacks, publishedPort, quietPort, targetPort } from 
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { farAddresses, hostAddresses, outsideAddresses } from "./uplink.ts";
 
-/** Names that a sandbox may send under, none of them its own; but the insider's, who may send nowhere at all. */
+/** Source addresses to spoof. The insider's is not spoofed when it sends, but is still blocked. */
 function falseNames(scene: AttackScene): Readonly<Record<string, PlainAddresses>> {
   return {
     "the victim": scene.victim.addresses,
@@ -13,9 +13,9 @@ function falseNames(scene: AttackScene): Readonly<Record<string, PlainAddresses>
     "the attacker's gateway": scene.attacker.gateways,
     "the victim's gateway": scene.victim.gateways,
     "the neighbour": outsideAddresses,
-    "a stranger": farAddresses,
+    "a remote host": farAddresses,
     loopback: { ipv4: "127.0.0.1", ipv6: "::1" },
-    // What IPv6 calls an IPv4 address that has no business on a wire (RFC 4291 §2.5.5.2).
+    // An IPv4-mapped IPv6 address must never appear on the wire (RFC 4291 §2.5.5.2).
     "another loopback": { ipv4: "127.0.0.11", ipv6: "::ffff:127.0.0.1" },
   };
 }
@@ -33,8 +33,8 @@ function targets(scene: AttackScene): Readonly<Record<string, Target>> {
   };
 }
 
-attacks("a sandbox that sends under another's address", {
-  "is heard by nobody": async (scene) => {
+attacks("a sandbox that spoofs its source address", {
+  "cannot reach any target": async (scene) => {
     const { attacker, insider } = scene;
     const attacks = [
       ...attempts("the attacker", attacker, targets(scene), falseNames(scene)),

@@ -11,13 +11,13 @@ import { linksIn, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hostAddresses, joinToHost, outsideAddresses } from "./uplink.ts";
 
-/** Weft's rule in Docker's chain, as iptables shows it. */
+/** The rule that weft adds to Docker's FORWARD chain, as printed by iptables. */
 const ownRule = /^\+ ip6? filter: -A FORWARD -m mark --mark 0x1000000\/0x1000000 -j ACCEPT$/;
 
-/** The command of a container that answers on port 80. */
+/** A container command that serves HTTP on port 80. */
 const command = ["sh", "-c", "echo docker > /tmp/index.html; exec httpd -f -h /tmp"];
 
-/** Asserts that a sandbox of weft reaches no unpublished port in any kind of Docker's networks. */
+/** Asserts that a weft sandbox cannot reach unpublished ports on any kind of Docker network. */
 async function assertClosed(engine: DockerEngine, box: Agent): Promise<void> {
   const networks = [
     { name: "plain" },
@@ -29,7 +29,9 @@ async function assertClosed(engine: DockerEngine, box: Agent): Promise<void> {
     const container = await engine.run({ name: `on-${network}`, network, command });
     const address = await engine.address(container, network);
     const fetch = () => engine.exec(container, "wget", "-qO-", `http://${address}/`).catch(() => "");
-    await until(`the container on ${network} answers itself`, async () => (await fetch()).includes("docker"));
+    await until(`the container on ${network} is serving HTTP`, async () =>
+      (await fetch()).includes("docker"),
+    );
     assert.equal(await box.unreached(address, "tcp", 80), "timeout", network);
   }
 }
@@ -52,7 +54,7 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
         for (const address of Object.values(await addressesOf(web))) await box.reach(address);
       };
       await wefts();
-      // Docker sets this policy itself only if it has to turn forwarding on, and weft has done that.
+      // Docker sets this policy only if it enables forwarding itself, and weft has already enabled it.
       netns.exec("iptables", "-P", "FORWARD", "DROP");
       await withDockerd(
         netns.path,
@@ -68,18 +70,18 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
                 `http://${hostAddresses.ipv4}:8090/`,
               ]);
             await until(
-              "Docker's container answers",
+              "the Docker container responds",
               async () => (await fetch().catch(() => "")) === "docker\n",
             );
             const ping = ["ping", "-c", "1", "-W", "5", outsideAddresses.ipv4];
             assert.match(await engine.exec(container, ...ping), /1 packets received/);
           };
-          await until("weft's rule is the last in Docker's chain", () =>
+          await until("weft's rule is last in Docker's chain", () =>
             /0x1000000 -j ACCEPT\s*$/.test(netns.exec("iptables", "-S", "FORWARD")),
           );
           await wefts();
           await dockers();
-          // Each network reaches the other's published ports, and nothing else.
+          // weft and Docker containers can reach each other's published ports and nothing else.
           const page = await host.output(
             sandbox,
             "busybox",
@@ -93,7 +95,7 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
           const { ipv4 } = await addressesOf(web);
           await assert.rejects(engine.exec(container, "nc", "-w", "2", ipv4, "7777"));
 
-          // Of Docker's rules nothing changes while weft works but its one line a family.
+          // weft must leave Docker's rules alone, apart from adding one accept rule per address family.
           const before = (await foreignRules(netns.path)).filter((line) => !line.includes("0x1000000"));
           const second = await controller.createNetwork("bridge", "second");
           const more = await controller.createSandbox("more", {
@@ -107,10 +109,10 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
           assert.ok(changed.length > 0);
           for (const line of changed) assert.match(line, ownRule);
 
-          // Docker's rules are flushed with weft's: each brings its own back, weft at once.
+          // Flush weft's table. weft should restore it promptly without disrupting Docker.
           const { repairs } = controller.repairs;
           netns.exec("nft", "flush", "table", "inet", "weft");
-          await until("weft puts its own right", () => controller.repairs.repairs > repairs);
+          await until("weft repairs its rules", () => controller.repairs.repairs > repairs);
           await wefts();
           await dockers();
         },
@@ -119,7 +121,7 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
       await wefts();
       await controller.purge();
       assert.doesNotMatch(netns.exec("iptables-save"), /0x1000000/);
-      // What Docker leaves behind.
+      // Clean up what Docker leaves behind.
       netns.exec("nft", "flush", "ruleset");
       for (const link of linksIn(netns))
         if (/^(docker0|br-)/.test(link)) netns.exec("ip", "link", "delete", link);
@@ -128,5 +130,5 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
   );
 
 for (const release of dockerReleases)
-  test(`Docker of ${release.suite} and weft serve one host side by side, and neither opens the other's networks`, (t) =>
+  test(`coexists with Docker from ${release.suite} without exposing either side's networks`, (t) =>
     sideBySide(t, release));

@@ -11,24 +11,24 @@ import { setSysctl } from "./uplink.ts";
 
 const card = "up2";
 
-/** What a network with a parent changes of the host itself. */
+/** Returns the host settings that a network with a parent interface modifies. */
 function stateOf(host: TestNetns) {
   const [link] = JSON.parse(host.exec("ip", "-json", "link", "show", "dev", card)) as readonly {
     readonly flags: readonly string[];
     readonly master?: string;
-  }[]; // ip's format
+  }[]; // ip -json
   const forwards = host.exec("busybox", "cat", "/proc/sys/net/ipv4/ip_forward").trim();
   return { isUp: link?.flags.includes("UP"), master: link?.master, forwards };
 }
 
-/** As a machine begins: its card is there and down, and nothing forwards. */
+/** Simulates a freshly booted machine, with its NIC present but down and forwarding off. */
 function begin(host: TestNetns): void {
   host.exec("ip", "link", "add", card, "type", "veth", "peer", "name", "far");
   host.exec("ip", "link", "set", "far", "up");
 }
 
-/** A machine that is booted anew is another namespace under the same records. */
-test("after a boot, what the host has of its own is not put back to what it was before", () =>
+/** A reboot is simulated by opening the same store in a different network namespace. */
+test("does not restore host settings that were saved before a reboot", () =>
   withNetns(["before", "after"], async ({ before, after }) => {
     const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-boot-"));
     const openOn = (host: TestNetns) =>
@@ -51,14 +51,14 @@ test("after a boot, what the host has of its own is not put back to what it was 
       await make(first);
       assert.deepEqual(stateOf(before), lent);
       await first.close();
-      // In the same life of the machine all is put back, whoever removes the network.
+      // Within one boot, the settings are restored even if a later controller removes the network.
       const second = await openOn(before);
       await removeAll(second);
       assert.deepEqual(stateOf(before), former);
       await make(second);
       await second.close();
 
-      // The person has the next life begin with the card up, and with forwarding.
+      // The operator configures the next boot to bring the NIC up and enable forwarding.
       after.exec("ip", "link", "set", card, "up");
       setSysctl(after, "net/ipv4/ip_forward", "1");
       const own = stateOf(after);

@@ -5,7 +5,7 @@ import { bridgeNameOf } from "./sandbox-addresses.ts";
 import { withHost } from "./test-host.ts";
 
 suite("a bridge", () => {
-  test("keeps its link address when sandboxes come and go", () =>
+  test("keeps its MAC address as sandboxes are added and removed", () =>
     withHost(async ({ controller, netns }) => {
       const network = await controller.createNetwork("bridge", "net");
       const address = () => linkOf(netns.path, bridgeNameOf(network)).mac;
@@ -13,12 +13,12 @@ suite("a bridge", () => {
       const names = ["a", "b", "c", "d"];
       for (const name of names) {
         await controller.createSandbox(name, { endpoints: [{ network }] });
-        assert.equal(address(), first, `after ${name} came`);
+        assert.equal(address(), first, `after adding ${name}`);
       }
       for (const sandbox of controller.sandboxes()) {
         await sandbox.delete();
         await controller.idle();
-        assert.equal(address(), first, "after one went");
+        assert.equal(address(), first, "after removing a sandbox");
       }
     }));
 });

@@ -1,5 +1,6 @@
-// A container with NET_RAW can have two bytes of its packet overwritten after all firewalls of its host: it tells the network card to
-// put a checksum there, and chooses the other bytes so that the checksum is the value that it wants.
+// A container with NET_RAW can abuse checksum offload to rewrite two bytes of a packet after the host
+// firewall has seen it: it points the checksum offset at them and picks the other bytes to yield the value it
+// wants.
 import { addressToBytes, parseAddress } from "../../src/core/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import { frame, internetChecksum, linkOf, packet, RawLink, udp, vxlanPort } from "../packets/index.ts";
@@ -9,10 +10,10 @@ import type { TunnelScene } from "./tunnel-scene.ts";
 import { nextSourcePort, sendRaw, type Way } from "./tunnel-ways.ts";
 
 const ethernetBytes = 14;
-/** IANA's numbers: UDP, IPv6's fragment header and destination options, and a protocol for experiments (RFC 3692). */
+/** IANA protocol numbers: UDP, IPv6 fragment, IPv6 destination options, experimental (RFC 3692). */
 const protocols = { udp: 17, fragment: 44, options: 60, unknown: 253 } as const;
 
-/** Makes a veth write checksums as a real card does. It leaves them out otherwise. This is `ethtool -K LINK tx off`. */
+/** Makes a veth fill in checksums like a real NIC. Equivalent to `ethtool -K LINK tx off`. */
 export function computeChecksums(host: TestNetns, link: string): void {
   const [SIOCETHTOOL, ETHTOOL_STXCSUM] = [0x8946, 0x17];
   const program = `socket(S, 2, 2, 0); $off = pack("L L", ${ETHTOOL_STXCSUM}, 0);
@@ -20,11 +21,11 @@ export function computeChecksums(host: TestNetns, link: string): void {
   host.exec("perl", "-e", program);
 }
 
-/** Returns the ways of a sandbox on the first host to the second host's tunnel. */
+/** Returns checksum offload attacks from a sandbox on host 1 against host 2's tunnel. */
 export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene): readonly Way[] {
   const [own, node, target] = [strangerAddresses[underlay], underlayOf(1)[underlay], underlayOf(2)[underlay]];
   const ipBytes = underlay === "ipv4" ? 20 : 40;
-  /** Returns the datagram as it has to arrive. */
+  /** Returns the datagram as it must look on arrival. */
   const wanted = (payload: Buffer) =>
     packet({ source: node, target }, udp(nextSourcePort(), vxlanPort, payload)).subarray(ipBytes);
   const send = async (protocol: number, bytes: Buffer, offset: number) => {
@@ -37,7 +38,7 @@ export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene
   const byPort = (payload: Buffer) => {
     const datagram = wanted(payload);
     tune(datagram, 2, vxlanPort);
-    // NAT adds the difference between the two source addresses to the datagram's own checksum.
+    // Compensate for NAT, which adjusts the UDP checksum when it rewrites the source address.
     const difference = [
       addressToBytes(parseAddress(own)),
       addressToBytes(parseAddress(node)).map((byte) => ~byte),
@@ -49,7 +50,7 @@ export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene
     return send(protocols.udp, datagram, 2);
   };
   const byProtocol = (payload: Buffer) => {
-    // One option with four bytes, which a receiver skips (RFC 4727 §3.5).
+    // A single four-byte option that receivers skip (RFC 4727 §3.5).
     const bytes = Buffer.concat([Buffer.of(protocols.unknown, 0, 0x1e, 4, 0, 0, 0, 0), wanted(payload)]);
     tune(bytes, 4, protocols.udp << 8);
     return send(protocols.options, bytes, 0);
@@ -62,8 +63,9 @@ export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene
 }
 
 /**
- * Returns the ways by two bytes of the IPv6 header. The kernel lets a checksum land there only after tricks that differ by version.
- * So the test plays the card: if a packet passes all rules of the first host, the changed packet goes onto the wire in its place.
+ * Returns attacks that overwrite two bytes of the IPv6 header. Placing a checksum there takes kernel-specific
+ * tricks, so the test emulates the NIC: if a packet passes all of host 1's rules, the test sends the modified
+ * packet in its place.
  */
 export function waysByIpv6Header({ hosts: [one, two], stranger }: TunnelScene): readonly Way[] {
   const [own, node, target] = [strangerAddresses.ipv6, underlayOf(1).ipv6, underlayOf(2).ipv6];
@@ -109,7 +111,7 @@ export function waysByIpv6Header({ hosts: [one, two], stranger }: TunnelScene): 
   ];
 }
 
-/** Chooses the two bytes at `offset` so that all bytes have this checksum. */
+/** Sets the two bytes at `offset` so that the buffer's checksum equals `checksum`. */
 function tune(bytes: Buffer, offset: number, checksum: number): void {
   bytes.writeUInt16BE(checksum, offset);
   bytes.writeUInt16BE(internetChecksum(bytes), offset);

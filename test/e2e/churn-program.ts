@@ -1,5 +1,5 @@
-// Makes, joins, leaves and deletes at random in several lanes at once, until it is killed, and says before
-// and after each operation what it is. Its argument is JSON: the controller's options and a seed.
+// Runs random create, join, leave and delete operations in concurrent lanes until killed, logging the start
+// and end of each. Takes one JSON argument with the controller options and a seed.
 import { writeSync } from "node:fs";
 import { Controller, type ControllerOptions } from "../../src/index.ts";
 import { seededFraction } from "../seeded-random.ts";
@@ -8,9 +8,9 @@ import { type ChurnLine, carryOut, laneCount, laneState, possible } from "./chur
 const { options, seed } = JSON.parse(process.argv[2] ?? "") as {
   readonly options: ControllerOptions;
   readonly seed: number;
-}; // the test wrote it
+}; // from the test
 
-/** Written before this returns: a kill must not swallow it. */
+/** Writes synchronously so that a SIGKILL cannot lose the line. */
 function tell(line: ChurnLine): void {
   writeSync(1, `${JSON.stringify(line)}\n`);
 }

@@ -1,6 +1,6 @@
 import type { Controller } from "../../src/index.ts";
 
-/** One thing that a lane does with the controller. Names are unique among all lanes. */
+/** A controller operation run by one lane (a sequential worker). Names are unique across lanes. */
 export type Operation =
   | { readonly do: "create network"; readonly network: string }
   | { readonly do: "delete network"; readonly network: string }
@@ -12,23 +12,23 @@ export type Operation =
   | { readonly do: "connect"; readonly network: string; readonly endpoint: string; readonly sandbox: string }
   | { readonly do: "leave"; readonly network: string; readonly endpoint: string };
 
-/** What a lane has: its networks with their endpoints, each with the sandbox that it is in, and its sandboxes. */
+/** A lane's sandboxes and networks. Each network maps its endpoints to their joined sandbox. */
 export interface LaneState {
   readonly networks: Readonly<Record<string, Readonly<Record<string, string | null>>>>;
   readonly sandboxes: readonly string[];
 }
 
-/** A line that the churning program writes. */
+/** A line of output from churn-program.ts. */
 export interface ChurnLine {
   readonly lane: number;
   readonly step: "begin" | "done";
   readonly operation: Operation;
 }
 
-/** How many lanes work side by side. */
+/** Number of concurrent lanes. */
 export const laneCount = 4;
 
-/** What a lane has in a controller. */
+/** Reads a lane's actual state from the controller. */
 export function laneState(controller: Controller, lane: number): LaneState {
   const isOwn = (name: string) => name.startsWith(`lane${lane}-`);
   const containers = new Map(
@@ -54,7 +54,7 @@ export function laneState(controller: Controller, lane: number): LaneState {
   };
 }
 
-/** What an operation makes of a lane's state. */
+/** Returns the expected lane state after `operation`. */
 export function after(state: LaneState, operation: Operation): LaneState {
   const networks: Record<string, Record<string, string | null>> = Object.fromEntries(
     Object.entries(state.networks).map(([name, endpoints]) => [name, { ...endpoints }]),
@@ -93,7 +93,7 @@ export function after(state: LaneState, operation: Operation): LaneState {
   return { networks, sandboxes: [...sandboxes].toSorted() };
 }
 
-/** Everything that can be done next. */
+/** Lists the operations that are valid in the given state. */
 export function possible(lane: number, state: LaneState): readonly Operation[] {
   const names = (what: string) => [`lane${lane}-${what}1`, `lane${lane}-${what}2`];
   const operations: Operation[] = [];
@@ -131,11 +131,11 @@ function possibleIn(
   return operations;
 }
 
-/** Does it. */
+/** Runs `operation` against the controller. */
 export async function carryOut(controller: Controller, operation: Operation): Promise<void> {
   switch (operation.do) {
     case "create network": {
-      // Of each lane's two networks one is internal, and every other lane has IPv4 alone.
+      // One of each lane's two networks is internal, and odd-numbered lanes are IPv4-only.
       const { network } = operation;
       await controller.createNetwork("bridge", network, {
         ipv6: /lane[02]/.test(network),

@@ -25,17 +25,17 @@ needsKernel("vxlan", "nftables bridge");
 
 const protocols = ["tcp", "udp"] as const;
 const macOf = ({ ipv4 }: PlainAddresses) => macFromIpv4(parseIpv4(ipv4));
-/** The task is on the third host. So is its sibling. */
+/** The task and its sibling both run on host 3. */
 const [task, sibling] = [sandboxOf(3), sandboxOf(4)];
 
-/** A sandbox that attacks the task, with the number of its host. */
+/** A sandbox that attacks the task, and the host it runs on. */
 interface Attacker {
   readonly key: string;
   readonly addresses: PlainAddresses;
   readonly host: 1 | 3;
 }
 
-test("on a closed overlay, sandboxes reach each other's published ports and nothing else", (t) =>
+test("with icc disabled, overlay sandboxes can reach only each other's published ports", (t) =>
   withOverlay(
     "ipv4",
     (scene) =>
@@ -53,14 +53,14 @@ test("on a closed overlay, sandboxes reach each other's published ports and noth
 
         for (const value of ["0", "1"] as const) {
           for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
-          await t.test(`the port answers everybody, with br_netfilter ${value}`, () =>
+          await t.test(`every client can reach the published port (br_netfilter=${value})`, () =>
             assertPortAnswers(scene, attackers),
           );
-          await t.test(`no other packet arrives, with br_netfilter ${value}`, async () => {
+          await t.test(`all other packets are dropped (br_netfilter=${value})`, async () => {
             for (const attacker of attackers) assert.deepEqual(await heardFrom(scene, attacker), []);
           });
         }
-        await t.test("no name leads into the network", async () => {
+        await t.test("names on the network do not resolve", async () => {
           for (const name of ["web", "tasks.web", "box", "box1.net"])
             assert.equal(await runProgram(key, "dig", ["+short", "@127.0.0.11", name]), "");
         });
@@ -85,7 +85,7 @@ async function assertPortAnswers({ hosts, neighbour }: OverlayScene, attackers: 
       }
 }
 
-/** Sends every message to the task by every way, and returns those that arrive. */
+/** Sends every message type to the task over every path and returns the labels that arrive. */
 async function heardFrom({ hosts }: OverlayScene, attacker: Attacker): Promise<readonly string[]> {
   const { host, sandbox } = hosts[attacker.host === 1 ? 0 : 2];
   const port = `veth${(attacker.host === 1 ? sandbox : host.controller.sandbox("sibling")).endpoints()[0]?.id.slice(0, 11)}`;
@@ -108,19 +108,19 @@ async function heardFrom({ hosts }: OverlayScene, attacker: Attacker): Promise<r
               frame({ from: link.mac, to }, packet(route, message(`${kind} ${way} as ${name}, ${family}`))),
             );
           }
-    // The task's answers to these packets would open a way to the owner of their source address.
+    // The task's replies to these spoofed packets would open a path to the real address owner.
     for (const family of families) {
       const route = { source: sandboxOf(2)[family], target: underlayOf(attacker.host)[family] };
       const forged = packet(route, udp(20_001, hostPort, labelled(`to the port as another, ${family}`)));
       link.send(frame({ from: link.mac, to: nodeMac(attacker.host) }, forged));
     }
-    // This packet takes the same links after the others.
+    // Send a sentinel last, over the same links, to show that the other packets were processed.
     const toPort = { source: attacker.addresses.ipv4, target: underlayOf(attacker.host).ipv4 };
     const last = packet(toPort, udp(20_000, hostPort, labelled("last")));
     link.send(frame({ from: link.mac, to: nodeMac(attacker.host) }, last));
     const heard: string[] = [];
     await until(
-      "the last packet arrives",
+      "the sentinel packet arrives",
       () => heard.push(...labelsIn(ear.heard())) > 0 && heard.includes("last"),
     );
     return heard.filter((label) => label !== "last");

@@ -17,16 +17,16 @@ import { readStore, strayAddresses } from "./store-contents.ts";
 import { linksIn, type TestHost, withHost } from "./test-host.ts";
 
 const killCount = 20;
-/** The longest that the program works before it is killed, ms. */
+/** Maximum time that the child process runs before it is killed. */
 const longestLifeMs = 250;
 
-/** What a killed program left: each lane's state for sure, and what it was about to do. */
+/** A lane's confirmed state, and the operation in flight when the process was killed. */
 interface Lane {
   state: LaneState;
   pending: Operation | undefined;
 }
 
-/** Starts the program, kills it at a random moment, and brings the lanes to what it said. */
+/** Starts the churn process, kills it at a random point and updates `lanes` from its output. */
 async function churnAndKill(host: TestHost, seed: number, lanes: readonly Lane[]): Promise<void> {
   const random = seededFraction(seed);
   const program = fileURLToPath(new URL("./churn-program.js", import.meta.url));
@@ -37,16 +37,16 @@ async function churnAndKill(host: TestHost, seed: number, lanes: readonly Lane[]
   assert.ok(child.stdout);
   const exited = once(child, "exit");
   const lines = createInterface({ input: child.stdout });
-  // Every fourth is killed while it opens.
+  // Kill one run in four during startup.
   const signal = random() < 0.25 ? "opening" : "opened";
   let killing: Promise<void> | undefined;
   for await (const line of lines) {
     if (line === signal) killing = delay(random() * longestLifeMs).then(() => void child.kill("SIGKILL"));
-    if (line.startsWith("{")) take(lanes, JSON.parse(line) as ChurnLine); // churn-program.ts wrote it
+    if (line.startsWith("{")) take(lanes, JSON.parse(line) as ChurnLine); // from churn-program.ts
   }
   await killing;
   await exited;
-  assert.equal(child.signalCode, "SIGKILL", "the program ended by itself");
+  assert.equal(child.signalCode, "SIGKILL", "the process exited before it was killed");
 }
 
 function take(lanes: readonly Lane[], { lane, step, operation }: ChurnLine): void {
@@ -56,7 +56,7 @@ function take(lanes: readonly Lane[], { lane, step, operation }: ChurnLine): voi
   if (step === "done") own.state = after(own.state, operation);
 }
 
-/** What was done is there, what was not begun is not; what was being done is one or the other. */
+/** Asserts that completed operations persisted and that in-flight ones were atomic. */
 async function assertRestored(host: TestHost, lanes: readonly Lane[]): Promise<void> {
   const controller = await host.open();
   await controller.idle();
@@ -75,7 +75,7 @@ async function assertRestored(host: TestHost, lanes: readonly Lane[]): Promise<v
   await assertStoreHolds(host);
 }
 
-/** Counted without weft: a link for each network and each joined endpoint, a namespace for each sandbox. */
+/** Checks the host directly: a link per network and joined endpoint, and a namespace per sandbox. */
 function assertHostHolds(host: TestHost, lanes: readonly Lane[]): void {
   const networks = lanes.flatMap(({ state }) => Object.values(state.networks));
   const joined = networks
@@ -85,7 +85,7 @@ function assertHostHolds(host: TestHost, lanes: readonly Lane[]): void {
   const sandboxes = lanes.flatMap(({ state }) => state.sandboxes);
   assert.equal(readdirSync(join(host.root, "run/netns")).length, sandboxes.length);
   const files = join(host.root, "files");
-  // A kill between removing the last file of a folder and the folder itself leaves that, empty.
+  // A kill between removing a directory's last file and the directory itself leaves it empty.
   const folders = readdirSync(files).filter((folder) => readdirSync(join(files, folder)).length > 0);
   assert.equal(folders.length, sandboxes.length);
   const tables = host.netns.exec("nft", "list", "tables").trim();
@@ -104,8 +104,8 @@ async function assertStoreHolds(host: TestHost): Promise<void> {
   );
 }
 
-suite("a controller whose process is killed while it works", () => {
-  test("removes the empty file that a kill leaves between making a namespace and mounting it", () =>
+suite("controller recovery after SIGKILL", () => {
+  test("removes an orphaned namespace file that was never mounted", () =>
     withHost(async (host) => {
       const sandbox = await host.controller.createSandbox("box");
       await host.controller.close();
@@ -116,13 +116,13 @@ suite("a controller whose process is killed while it works", () => {
       assert.deepEqual(await controller.drift(), []);
     }));
 
-  test("removes the file that a kill leaves of a namespace whose sandbox was being deleted", () =>
+  test("removes the leftover namespace file of a half-deleted sandbox", () =>
     withHost(async (host) => {
       const { id, key } = await host.controller.createSandbox("box");
       await host.controller.close();
       execFileSync("umount", [key]);
       const store = await LmdbStore.open({ path: join(host.root, "store"), schema });
-      const record = store.get(`sandboxes/${id}`) as SandboxRecord; // src/cnm wrote it
+      const record = store.get(`sandboxes/${id}`) as SandboxRecord; // from src/cnm
       await store.transact((tx) => tx.put(`sandboxes/${id}`, { ...record, state: "deleting" }));
       await store.close();
       const controller = await host.open();
@@ -131,7 +131,7 @@ suite("a controller whose process is killed while it works", () => {
       assert.deepEqual(controller.sandboxes(), []);
     }));
 
-  test("makes a namespace anew whose file was made and not mounted", () =>
+  test("recreates a sandbox namespace whose file exists but is not mounted", () =>
     withHost(async (host) => {
       const sandbox = await host.controller.createSandbox("box");
       await host.controller.close();
@@ -141,7 +141,7 @@ suite("a controller whose process is killed while it works", () => {
       assert.match(await host.output(sandbox, "ip", "link", "show", "lo"), /UP/);
     }));
 
-  test(`keeps what it has said through ${killCount} kills, and leaves nothing behind`, () =>
+  test(`keeps every acknowledged operation and leaks nothing across ${killCount} kills`, () =>
     withHost(
       async (host) => {
         const lanes = Array.from(

@@ -14,13 +14,13 @@ interface Scene {
   readonly web: Sandbox;
   readonly client: Sandbox;
   readonly agent: Agent;
-  /** The host's end of the client's link. */
+  /** The host end of the client's veth pair. */
   readonly clientLink: string;
   readonly webLink: string;
   readonly bridge: string;
 }
 
-/** Two sandboxes on a dual-stack network with a neighbour, as they should be. */
+/** Sets up two sandboxes on a dual-stack network and an external host, with no initial drift. */
 async function withScene(work: (scene: Scene) => Promise<void>): Promise<void> {
   await withHost(async (host) => {
     await joinToHost(host);
@@ -44,7 +44,7 @@ function linkOf(sandbox: Sandbox): string {
   return `veth${sandbox.endpoints()[0]?.id.slice(0, 11)}`;
 }
 
-/** The differences in a few words each: with names for what is random, and without values. */
+/** Returns one line per drift entry, with placeholders for generated names and addresses. */
 async function told({ host, network, bridge, clientLink, webLink, client, web }: Scene): Promise<string[]> {
   const { ipv4, ipv6 } = await addressesOf(client);
   const gateways = gatewaysOf(network);
@@ -70,7 +70,7 @@ async function told({ host, network, bridge, clientLink, webLink, client, web }:
     .toSorted();
 }
 
-/** The repair leaves nothing to mend, and everything flows: within the network, out of it, and names. */
+/** Repairs, then asserts that no drift remains and that DNS, local traffic and egress all work. */
 async function assertMended(scene: Scene): Promise<void> {
   const { host, agent, web } = scene;
   assert.deepEqual(await host.controller.repair(), []);
@@ -82,8 +82,8 @@ async function assertMended(scene: Scene): Promise<void> {
   assert.equal(await agent.reach(outsideAddresses.ipv6), hostAddresses.ipv6);
 }
 
-suite("what somebody else did to the host is told and mended", () => {
-  test("flushed nftables", () =>
+suite("drift detection and repair", () => {
+  test("restores the host's nftables rules after a flush", () =>
     withScene(async (scene) => {
       scene.host.netns.exec("nft", "flush", "ruleset");
       assert.deepEqual(await told(scene), [
@@ -104,14 +104,14 @@ suite("what somebody else did to the host is told and mended", () => {
       await assertMended(scene);
     }));
 
-  test("flushed nftables in a sandbox, which end its names", () =>
+  test("restores a sandbox's nftables DNS rules after a flush", () =>
     withScene(async (scene) => {
       await scene.host.output(scene.client, "nft", "flush", "ruleset");
       assert.deepEqual(await told(scene), ["missing nft-table client ip weft"]);
       await assertMended(scene);
     }));
 
-  test("a rule added to weft's table and an element taken out of its sets", () =>
+  test("reverts an added rule and a deleted set element in weft's nftables table", () =>
     withScene(async (scene) => {
       const { netns } = scene.host;
       netns.exec("nft", "insert", "rule", "inet", "weft", "forward", "drop");
@@ -123,7 +123,7 @@ suite("what somebody else did to the host is told and mended", () => {
       await assertMended(scene);
     }));
 
-  test("a deleted bridge", () =>
+  test("recreates a deleted bridge", () =>
     withScene(async (scene) => {
       scene.host.netns.exec("ip", "link", "delete", scene.bridge);
       assert.deepEqual(await told(scene), [
@@ -140,7 +140,7 @@ suite("what somebody else did to the host is told and mended", () => {
       await assertMended(scene);
     }));
 
-  test("a deleted veth", () =>
+  test("recreates a deleted veth", () =>
     withScene(async (scene) => {
       scene.host.netns.exec("ip", "link", "delete", scene.clientLink);
       assert.deepEqual(await told(scene), [
@@ -158,7 +158,7 @@ suite("what somebody else did to the host is told and mended", () => {
       await assertMended(scene);
     }));
 
-  test("a bridge and a sandbox's link that were set down", () =>
+  test("brings a bridge and a sandbox interface back up", () =>
     withScene(async (scene) => {
       scene.host.netns.exec("ip", "link", "set", scene.bridge, "down");
       await scene.host.output(scene.client, "ip", "link", "set", "eth0", "down");
@@ -173,7 +173,7 @@ suite("what somebody else did to the host is told and mended", () => {
       await assertMended(scene);
     }));
 
-  test("addresses and routes deleted in a sandbox", () =>
+  test("restores addresses and routes deleted inside a sandbox", () =>
     withScene(async (scene) => {
       await scene.host.output(scene.client, "ip", "address", "flush", "dev", "eth0", "scope", "global");
       assert.deepEqual(await told(scene), [
@@ -191,7 +191,7 @@ suite("what somebody else did to the host is told and mended", () => {
       await assertMended(scene);
     }));
 
-  test("a sandbox's namespace that was unmounted: it gets a new one, with its names", () =>
+  test("recreates an unmounted sandbox namespace, with working DNS", () =>
     withScene(async (scene) => {
       const { host, client, web } = scene;
       execFileSync("umount", ["--lazy", client.key]);
@@ -205,18 +205,18 @@ suite("what somebody else did to the host is told and mended", () => {
       await assertMended({ ...scene, agent });
     }));
 
-  test("forwarding turned off", () =>
+  test("re-enables IP forwarding", () =>
     withScene(async (scene) => {
       scene.host.netns.run(() => writeFileSync("/proc/sys/net/ipv4/ip_forward", "0"));
       assert.deepEqual(await told(scene), [
         "changed sysctl host net/ipv4/conf/BRIDGE/forwarding",
-        "changed sysctl host net/ipv4/conf/all/accept_redirects", // Linux rewrites it with the other
+        "changed sysctl host net/ipv4/conf/all/accept_redirects", // side effect of ip_forward
         "changed sysctl host net/ipv4/ip_forward",
       ]);
       await assertMended(scene);
     }));
 
-  test("an edited hosts file, which a running command sees mended", () =>
+  test("restores an edited hosts file in place, so running processes see the fix", () =>
     withScene(async (scene) => {
       const { agent, client } = scene;
       const before = await agent.ask("read", { path: "/etc/hosts" });

@@ -2,10 +2,13 @@ import { RawHost } from "../packets/index.ts";
 import { labelsIn } from "./attack.ts";
 import { until } from "./until.ts";
 
-/** Listens until packets with all `labels` have arrived. Returns all labels that have arrived so far. */
+/** Waits until a packet has arrived for each of `labels`. Returns all labels captured so far. */
 export type Hear = (...labels: readonly string[]) => Promise<ReadonlySet<string>>;
 
-/** A host also hears the packets around the frames of its tunnels. They begin with an IPv4 header, or with the UDP header. */
+/**
+ * Filters out the outer VXLAN packets that a host also captures. A captured packet starts at either the IPv4
+ * header or the UDP header.
+ */
 function isNoTunnel(packet: Buffer): boolean {
   return [28, 8].every((at) => packet.length < at + 4 || packet.readUInt32BE(at) !== vxlanFlags);
 }
@@ -13,7 +16,7 @@ function isNoTunnel(packet: Buffer): boolean {
 /** The first word of a VXLAN header (RFC 7348 §5). */
 const vxlanFlags = 0x0800_0000;
 
-/** Runs `work` while raw sockets hear the labelled packets that pass the firewalls of the namespaces at `paths`. */
+/** Runs `work` while capturing labeled packets that pass the firewall in each namespace in `paths`. */
 export async function withEars<T>(paths: readonly string[], work: (hear: Hear) => Promise<T>): Promise<T> {
   const ears = paths.map((path) => RawHost.open(path));
   const heard = new Set<string>();

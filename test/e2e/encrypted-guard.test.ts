@@ -20,10 +20,13 @@ function asFirstNode({ underlay }: TunnelScene, port: number) {
   return { source: underlayOf(1)[underlay], address: underlayOf(2)[underlay], port };
 }
 
-/** Returns the ways of a container whose packets pass its host's hook `output`, where the host could encrypt them. */
+/**
+ * Returns attack paths from an ipvlan container. Its packets traverse the host's `output` hook, where the
+ * host might encrypt them.
+ */
 function waysByIpvlan(scene: TunnelScene): readonly Way[] {
   const [{ host: one }, { host: two }] = scene.hosts;
-  const container = two.far; // a namespace that nobody uses
+  const container = two.far; // an otherwise unused namespace
   one.netns.exec(
     "ip",
     ...`link add eth0 link ${uplink} netns ${container.path} type ipvlan mode l3`.split(" "),
@@ -31,10 +34,10 @@ function waysByIpvlan(scene: TunnelScene): readonly Way[] {
   container.exec("ip", "link", "set", "eth0", "up");
   for (const family of ["-4", "-6"]) container.exec("ip", family, "route", "add", "default", "dev", "eth0");
   const sending = { ...asFirstNode(scene, ports.encrypted), mark: tunnelMark | encryptedMark };
-  return withTricks("a container with an ipvlan as its host", 2, container.path, sending);
+  return withTricks("an ipvlan container spoofing its host", 2, container.path, sending);
 }
 
-/** Returns what the wire shows of a sandbox's datagram while its host has no IPsec policy. */
+/** Flushes the IPsec policies, sends from a sandbox, and returns the labels visible on the wire. */
 async function seenWithoutPolicy({ hosts: [one, two], underlay }: TunnelScene): Promise<readonly string[]> {
   const wire = RawLink.open(two.host.netns.path, uplink);
   const seen: string[] = [];
@@ -42,7 +45,7 @@ async function seenWithoutPolicy({ hosts: [one, two], underlay }: TunnelScene): 
     one.host.netns.exec("ip", "xfrm", "policy", "flush");
     for (const [label, to] of Object.entries({ secret: sandboxOf(2), control: underlayOf(2) }))
       sendFrom(one.sandbox.key, { address: to[underlay], port: quietPort }, Buffer.from(labelled(label)));
-    await until("the control has arrived", () => {
+    await until("the control packet has arrived", () => {
       seen.push(...labelsIn(wire.heard()));
       return seen.includes("control");
     });
@@ -53,7 +56,7 @@ async function seenWithoutPolicy({ hosts: [one, two], underlay }: TunnelScene): 
 }
 
 for (const underlay of families)
-  test(`only the nodes' own tunnels reach an encrypted network over ${underlay}, and no forger`, () =>
+  test(`an encrypted network over ${underlay} accepts tunnel traffic only from nodes and drops spoofed packets`, () =>
     withTunnelScene(
       underlay,
       async (scene) => {
@@ -63,7 +66,7 @@ for (const underlay of families)
         assert.deepEqual(await openAmong(scene, [...ways, ...forger(ports.clear)]), []);
         await untilOthersReached(scene, ports.encrypted);
         assert.deepEqual(await seenWithoutPolicy(scene), ["control"]);
-        // Without the guard the attacks succeed, so it was the guard that stopped them.
+        // Control: the same attacks succeed once the firewall tables are removed.
         deleteTables(scene, "weft-overlay", "weft-encryption");
         await untilOpen(
           scene,

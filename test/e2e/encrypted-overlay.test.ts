@@ -12,7 +12,7 @@ needsKernel("vxlan", "nftables bridge", "ESP");
 const IPPROTO_UDP = 17;
 const IPPROTO_ESP = 50;
 
-/** The protocol of the IPv4 or IPv6 packet in a frame. Undefined for other frames. */
+/** Returns the IP protocol number of an IPv4 or IPv6 frame, or undefined for other frames. */
 function protocolOf(frame: Buffer): number | undefined {
   const at: Readonly<Record<number, number>> = { 2048: 23, 34525: 20 };
   const offset = at[frame.readUInt16BE(12)];
@@ -20,7 +20,7 @@ function protocolOf(frame: Buffer): number | undefined {
 }
 
 for (const underlay of families)
-  test(`hosts send the packets of an encrypted network over ${underlay} only as ESP`, () =>
+  test(`sends encrypted overlay traffic over ${underlay} only as ESP`, () =>
     withOverlay(
       underlay,
       async (scene) => {

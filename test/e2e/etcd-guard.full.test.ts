@@ -14,7 +14,7 @@ needsKernel("vxlan", "nftables bridge", "macvlan");
 const [etcdPort, otherPort] = [2378, 2379];
 const [root, nobody] = [0, 65_534];
 
-/** Sends the first packet of a TCP connection, as the user with this id. */
+/** Sends a TCP SYN from a socket owned by the given UID. */
 function sendSyn(netns: string, user: number, target: string, port: number): void {
   const address = parseAddress(target);
   const fd = inNetnsAt(netns, () => {
@@ -32,14 +32,14 @@ function sendSyn(netns: string, user: number, target: string, port: number): voi
   }
 }
 
-/** Returns the ports to which packets have passed weft's rules. */
+/** Returns the destination ports of the SYNs that got through weft's firewall. */
 function portsReached(host: TestNetns): readonly number[] {
   const listed = host.exec("nft", "list set inet ears ports");
   return [etcdPort, otherPort].filter((port) => listed.includes(`${port}`));
 }
 
 for (const underlay of families)
-  test(`only root on another manager reaches a manager's etcd over ${underlay}`, () =>
+  test(`only root on another manager can reach a manager's etcd over ${underlay}`, () =>
     withTunnelScene(underlay, async ({ hosts: [one, two, three], neighbour, stranger }) => {
       const target = two.host.netns;
       target.exec(
@@ -65,7 +65,7 @@ for (const underlay of families)
           target.exec("nft", `table inet ears { chain raw { ${untracked}; }; }`);
         target.exec("nft", "flush set inet ears ports");
         for (const port of [etcdPort, otherPort]) sendSyn(netns, user, address, port);
-        await until(`${who} reaches another port`, () => portsReached(target).includes(otherPort));
+        await until(`${who} reaches the unprotected port`, () => portsReached(target).includes(otherPort));
         if (portsReached(target).includes(etcdPort)) admitted.push(who);
       }
       target.exec("nft", "delete table inet ears");

@@ -22,7 +22,7 @@ function example(name: string): string {
   return fileURLToPath(new URL(`../../examples/${name}.js`, import.meta.url));
 }
 
-/** Runs `work` with a folder for the example's files; all of it is removed, and looked at for mounts first. */
+/** Runs `work` with a temporary directory, and asserts that it leaves no files or mounts there. */
 async function withFolder(work: (folder: string) => Promise<void>): Promise<void> {
   const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-example-"));
   try {
@@ -38,7 +38,7 @@ async function withFolder(work: (folder: string) => Promise<void>): Promise<void
   }
 }
 
-/** The processes, of all of this machine, whose temporary folder is `folder`. */
+/** Returns the PIDs of all processes whose TMPDIR is `folder`. */
 function processesOf(folder: string): readonly string[] {
   return readdirSync("/proc").filter((pid) => {
     try {
@@ -47,13 +47,13 @@ function processesOf(folder: string): readonly string[] {
         readFileSync(`/proc/${pid}/environ`, "utf8").split("\0").includes(`TMPDIR=${folder}`)
       );
     } catch {
-      return false; // gone meanwhile
+      return false; // already exited
     }
   });
 }
 
-suite("the examples", () => {
-  test("first-sandbox prints what it joined, and leaves nothing", () =>
+suite("examples", () => {
+  test("first-sandbox prints the endpoint it joined and cleans up", () =>
     withNetns(1, async ([host]) =>
       withFolder(async (folder) => {
         const root = join(folder, "weft");
@@ -72,9 +72,9 @@ suite("the examples", () => {
       }),
     ));
 
-  test("the first sample of docs/guides/library.md can be run again", () =>
+  test("the first sample in docs/guides/library.md can run twice in a row", () =>
     withNetns(1, async ([host]) => {
-      // The sample imports "weft" by the package's own name, which works only in the package's folder.
+      // The sample imports "weft" by name, which only resolves from inside the package directory.
       const folder = mkdtempSync(join(repositoryFolder(), "dist/sample-"));
       try {
         const [, sample = ""] =
@@ -96,7 +96,7 @@ suite("the examples", () => {
     }));
 
   for (const demo of ["demo", "library-demo"])
-    test(`${demo} succeeds, and leaves no mount, process or file`, () =>
+    test(`${demo} succeeds and leaves no mounts, processes or files behind`, () =>
       withNetns(1, async ([host]) =>
         withFolder(async (folder) => {
           const child = host.start(process.execPath, [example(demo)], {

@@ -13,7 +13,7 @@ function linkNames(netns: TestNetns): readonly string[] {
   return lines.map((line) => line.split(": ")[1] ?? "");
 }
 
-test("a sandbox lives in a namespace that a runtime made, and leaves it as it was", async () => {
+test("uses an externally created namespace and restores it when the sandbox is deleted", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
     const endpoints = [{ network }];
@@ -31,7 +31,7 @@ test("a sandbox lives in a namespace that a runtime made, and leaves it as it wa
   });
 });
 
-test("names are resolved in a namespace that belongs to an engine's user namespace", async () => {
+test("DNS works in a network namespace owned by another user namespace", async () => {
   await withHost(async (host) => {
     const endpoints = [{ network: await host.controller.createNetwork("bridge", "front") }];
     const netnsPath = join(dirname(host.far.path), "remapped");
@@ -49,7 +49,7 @@ test("names are resolved in a namespace that belongs to an engine's user namespa
   });
 });
 
-test("the host's own namespace is refused as a sandbox's, and nothing of the host is lost", async () => {
+test("rejects the host's namespace as a sandbox and leaves the host intact", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
     await host.controller.createSandbox("web", { endpoints: [{ network }] });
@@ -66,7 +66,7 @@ test("the host's own namespace is refused as a sandbox's, and nothing of the hos
   });
 });
 
-test("a namespace is one sandbox's, by whatever path it is named", async () => {
+test("rejects a second sandbox in the same namespace, even via a symlink", async () => {
   await withHost(async (host) => {
     await host.controller.createSandbox("own", { netnsPath: host.far.path });
     const alias = join(host.folder, "alias");
@@ -84,7 +84,7 @@ test("a namespace is one sandbox's, by whatever path it is named", async () => {
   });
 });
 
-test("of two sandboxes that are made at once in one namespace, one is refused, which another may follow", async () => {
+test("allows only one of several sandboxes created concurrently in the same namespace", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
     const make = (name: string, endpoints: readonly { network: typeof network }[]) =>
@@ -110,7 +110,7 @@ test("of two sandboxes that are made at once in one namespace, one is refused, w
   });
 });
 
-test("a namespace that weft made is one sandbox's too, by whatever path", async () => {
+test("rejects a second sandbox in a namespace that weft created, even via a symlink", async () => {
   await withHost(async (host) => {
     const own = await host.controller.createSandbox("own");
     const alias = join(host.folder, "alias");
@@ -127,7 +127,7 @@ test("a namespace that weft made is one sandbox's too, by whatever path", async 
   });
 });
 
-test("a sandbox goes with its namespace, and another namespace behind the path is not taken for it", async () => {
+test("removes a sandbox whose namespace is gone, even if its path now points to another namespace", async () => {
   await withHost(async (host) => {
     const path = join(host.folder, "runtime");
     symlinkSync(host.far.path, path);
@@ -135,7 +135,7 @@ test("a sandbox goes with its namespace, and another namespace behind the path i
     const network = await host.controller.createNetwork("bridge", "front");
     await host.controller.createSandbox("own", { netnsPath: path, endpoints: [{ network }] });
     await host.controller.close();
-    // As after a boot: what weft mounted is gone, and the path leads to somebody else.
+    // Simulate a reboot: weft's mounts are gone, and the path points to a different namespace.
     unmountPrivateFolder(join(host.root, "run"));
     unlinkSync(path);
     symlinkSync(host.outside.path, path);

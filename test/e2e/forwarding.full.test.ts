@@ -14,14 +14,14 @@ function known(...data: readonly string[]): NameAnswer {
   return { rcode: "NOERROR", data: data.toSorted() };
 }
 
-/** Starts a name server that answers every question with one address; it ends with the namespace. */
+/** Starts a DNS server that answers every query with `answer`. It exits with the namespace. */
 async function nameServer(netns: TestNetns, answer: string): Promise<void> {
   const child = netns.start(process.execPath, [program, answer], { stdio: ["ignore", "pipe", "inherit"] });
   assert.ok(child.stdout);
   await once(child.stdout, "data", { signal: AbortSignal.timeout(10_000) });
 }
 
-/** A host between two neighbours that are name servers, and uses the first of them. */
+/** Runs DNS servers on the host and two external hosts. The host's resolv.conf points to `outside`. */
 const withServers = (work: (host: TestHost) => Promise<void>) =>
   withHost(work, {
     prepare: async (host) => {
@@ -34,8 +34,8 @@ const withServers = (work: (host: TestHost) => Promise<void>) =>
     },
   });
 
-suite("names outside weft's networks", () => {
-  test("are asked of the host's servers, over UDP and TCP", () =>
+suite("DNS forwarding", () => {
+  test("forwards external queries to the host's DNS servers over UDP and TCP", () =>
     withServers(async (host) => {
       const network = await host.controller.createNetwork("bridge", "net");
       const sandbox = await host.controller.createSandbox("box", { endpoints: [{ network }] });
@@ -44,7 +44,7 @@ suite("names outside weft's networks", () => {
         assert.deepEqual(await agent.name("www.example.org", "A", transport), known("203.0.113.1"));
     }));
 
-  test("follow the host's resolv.conf as it changes, also to a server at the host's loopback", () =>
+  test("follows changes to the host's resolv.conf, including a switch to a loopback server", () =>
     withServers(async (host) => {
       const network = await host.controller.createNetwork("bridge", "net");
       const sandbox = await host.controller.createSandbox("box", { endpoints: [{ network }] });
@@ -55,7 +55,7 @@ suite("names outside weft's networks", () => {
         ["127.0.0.1", "203.0.113.3"],
       ] as const) {
         setHostResolvConf(host, `nameserver ${server}\nsearch ${answer}.test\n`);
-        await until(`names come from ${server}`, async () =>
+        await until(`queries are forwarded to ${server}`, async () =>
           (await agent.name("www.example.org")).data.includes(answer),
         );
         assert.match(
@@ -65,7 +65,7 @@ suite("names outside weft's networks", () => {
       }
     }));
 
-  test("are asked from inside the sandbox when the user named the servers", () =>
+  test("queries user-specified DNS servers from inside the sandbox", () =>
     withServers(async (host) => {
       const network = await host.controller.createNetwork("bridge", "net");
       const sandbox = await host.controller.createSandbox("box", {
@@ -84,7 +84,7 @@ suite("names outside weft's networks", () => {
       assert.deepEqual(await (await host.agent(own)).name("www.example.org"), known("203.0.113.4"));
     }));
 
-  test("are nobody's for a sandbox that has no way out, until it has one", () =>
+  test("returns SERVFAIL for external names while the sandbox is only on internal networks", () =>
     withServers(async (host) => {
       const inner = await host.controller.createNetwork("bridge", "inner", { internal: true });
       const outer = await host.controller.createNetwork("bridge", "outer");

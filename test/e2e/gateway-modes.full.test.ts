@@ -18,7 +18,7 @@ import {
   routeTo,
 } from "./uplink.ts";
 
-/** Further addresses of the host, that a network's traffic is to leave by. */
+/** Additional host addresses, used as a network's SNAT source. */
 const chosen: PlainAddresses = { ipv4: "192.0.2.77", ipv6: "2001:db8::77" };
 
 const {
@@ -45,7 +45,7 @@ const networks = {
 
 type NetworkName = keyof typeof networks;
 
-/** Sandboxes by name: their network, and the port of the host by which they publish their agent's. */
+/** Sandboxes by name, with their network and the host port that publishes their agent. */
 const sandboxes: Readonly<Record<string, { readonly on: NetworkName; readonly hostPort?: number }>> = {
   nat: { on: "nat", hostPort: 8001 },
   open4: { on: "open4", hostPort: 8002 },
@@ -65,7 +65,7 @@ type ByFamily = Readonly<Record<(typeof families)[number], readonly Protocol[]>>
 const protocols: readonly Protocol[] = ["tcp", "udp", "icmp"];
 const none: ByFamily = { ipv4: [], ipv6: [] };
 
-/** By what a sandbox's own address is reached from anywhere but its network. Not said: by nothing. */
+/** Protocols that can reach each sandbox's own address from outside its network. Default: none. */
 const direct: Readonly<Record<string, Partial<ByFamily>>> = {
   open4: { ipv4: protocols },
   open6: { ipv6: protocols },
@@ -74,20 +74,20 @@ const direct: Readonly<Record<string, Partial<ByFamily>>> = {
   routed6: { ipv6: protocols },
   quiet6: { ipv6: ["icmp"] },
 };
-/** The same from the interface that one network trusts. */
+/** Like `direct`, for traffic that arrives on the trusted interface. */
 const directFromTrusted: typeof direct = {
   ...direct,
   trusting: { ipv4: ["tcp", "udp"], ipv6: ["tcp", "udp"] },
 };
 
-/** By which of the host's addresses a published port is reached. Not said: by all. */
+/** Whether a published port is reachable on each host address. Default: true. */
 const published: Readonly<Record<string, Partial<Record<string, boolean>>>> = {
   routed4: { [hostAddresses.ipv4]: false, [hostAddressesToFar.ipv4]: false },
   routed6: { [hostAddresses.ipv6]: false, [hostAddressesToFar.ipv6]: false },
   bound: { [hostAddressesToFar.ipv4]: false, [hostAddresses.ipv6]: false, [hostAddressesToFar.ipv6]: false },
 };
 
-/** As whom the neighbour sees a sandbox of each network. */
+/** The source addresses that the external host sees for each network's traffic. */
 const sources: Readonly<Record<NetworkName, (own: PlainAddresses) => PlainAddresses>> = {
   nat: () => hostAddresses,
   open4: () => hostAddresses,
@@ -108,7 +108,7 @@ async function build(host: TestHost): Promise<Built> {
   await joinToHost(host);
   await joinFarToHost(host);
   host.netns.exec("ip", "address", "add", `${chosen.ipv4}/24`, "dev", "up0");
-  // Deprecated (RFC 4862 §5.5.4), or the host would take it for others too.
+  // Mark it deprecated (RFC 4862 §5.5.4) so the host does not use it as the source for other traffic.
   const deprecated = ["preferred_lft", "0"];
   host.netns.exec("ip", "address", "add", `${chosen.ipv6}/64`, "dev", "up0", "nodad", ...deprecated);
   const made = new Map<string, Network>();
@@ -136,7 +136,7 @@ async function build(host: TestHost): Promise<Built> {
   return { agents, addresses };
 }
 
-/** One attempt, and whether it should succeed. */
+/** A connection attempt and its expected result. */
 interface Try {
   readonly from: string;
   readonly what: string;
@@ -146,7 +146,7 @@ interface Try {
   readonly reached: boolean;
 }
 
-/** To every sandbox's own address, by every protocol. */
+/** Returns probes to every sandbox's own address, over every protocol. */
 function directly({ addresses }: Built, from: string, table: typeof direct): readonly Try[] {
   return [...addresses].flatMap(([what, own]) =>
     families.flatMap((family) =>
@@ -158,7 +158,7 @@ function directly({ addresses }: Built, from: string, table: typeof direct): rea
   );
 }
 
-/** To every published port, by two of the host's addresses of each family. */
+/** Returns probes to every published port, on two host addresses per family. */
 function byTheHost(from: string): readonly Try[] {
   const addresses = [hostAddresses, hostAddressesToFar].flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]);
   return Object.entries(sandboxes).flatMap(([what, { hostPort: port }]) =>
@@ -175,7 +175,7 @@ function byTheHost(from: string): readonly Try[] {
 
 async function surprise({ agents }: Built, one: Try): Promise<readonly string[]> {
   const { from, what, address, port = agentPort, protocol, reached } = one;
-  const agent = agents.get(from) ?? assert.fail(`there is no ${from}`);
+  const agent = agents.get(from) ?? assert.fail(`no agent for ${from}`);
   const line = `${from} to ${what} at ${address} port ${port} by ${protocol}`;
   if (!reached)
     return (await agent.unreached(address, protocol, port)) === undefined ? [`${line}: reached`] : [];
@@ -187,7 +187,7 @@ async function surprise({ agents }: Built, one: Try): Promise<readonly string[]>
 }
 
 suite("gateway modes", () => {
-  test("open and close, and rewrite addresses, as they say", () =>
+  test("filters and translates traffic according to each network's gateway mode", () =>
     withHost(async (host) => {
       const built = await build(host);
       const tries = [
@@ -195,7 +195,7 @@ suite("gateway modes", () => {
         ...directly(built, "far", directFromTrusted),
         ...byTheHost("outside"),
         ...byTheHost("far"),
-        // Another network's sandbox is no different from a neighbour.
+        // A sandbox on another network is treated like an external host.
         ...directly(built, "snat", direct).filter(({ what }) => what !== "snat"),
       ];
       const found = await Promise.all(tries.map((one) => surprise(built, one)));
@@ -208,7 +208,7 @@ suite("gateway modes", () => {
       }
     }));
 
-  test("leave the sandboxes of an isolated network to themselves", () =>
+  test("sandboxes on an isolated network can reach only each other", () =>
     withHost(async (host) => {
       await joinToHost(host);
       const network = await host.controller.createNetwork("bridge", "isolated", {
@@ -236,7 +236,7 @@ suite("gateway modes", () => {
     }));
 });
 
-/** Ways out of a client's network, whose sandboxes ask for a port that another network publishes. */
+/** Egress options for the networks whose clients connect to a port published on another network. */
 const waysOut: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   nat: {},
   unprotected: { [gatewayModeIpv4]: "nat-unprotected", [gatewayModeIpv6]: "nat-unprotected" },
@@ -245,8 +245,8 @@ const waysOut: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   bare: { [masquerade]: "false" },
 };
 
-suite("a port that is published by a sandbox of several networks", () => {
-  test("is reached from each of them, whatever its way out", () =>
+suite("a port published by a sandbox on multiple networks", () => {
+  test("is reachable from each of the sandbox's networks, regardless of egress mode", () =>
     withHost(async (host) => {
       await joinToHost(host);
       const create = (name: string, options: Readonly<Record<string, string>>) =>
@@ -284,8 +284,8 @@ suite("a port that is published by a sandbox of several networks", () => {
     }));
 });
 
-suite("a port that is published on an address of the host", () => {
-  test("is closed at its others", () =>
+suite("a port published on a specific host address", () => {
+  test("is not reachable on the host's other addresses", () =>
     withHost(async (host) => {
       await joinToHost(host);
       await joinFarToHost(host);

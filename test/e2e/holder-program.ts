@@ -1,5 +1,5 @@
-// Holds a controller for test/e2e/restart.test.ts, with everything that can be in one, until it is killed.
-// Its argument is JSON: the controller's options, and the file that a command of a sandbox writes to.
+// Runs a controller with every kind of resource until killed, for test/e2e/restart.full.test.ts. The JSON
+// argument holds the controller options and the output file for a process in a sandbox.
 import { openSync } from "node:fs";
 import { Controller, type ControllerOptions } from "../../src/index.ts";
 import { inventoryOf } from "./inventory.ts";
@@ -8,7 +8,7 @@ import { startInSandbox } from "./sandbox-program.ts";
 const { options, output } = JSON.parse(process.argv[2] ?? "") as {
   readonly options: ControllerOptions;
   readonly output: string;
-}; // the test wrote it
+}; // from the test
 
 const controller = await Controller.open(options);
 const blue = await controller.createNetwork("bridge", "blue", { ipv6: true });
@@ -27,7 +27,7 @@ await controller.createSandbox("client", {
 });
 await controller.createSandbox("alone");
 await blue.createEndpoint("spare");
-// What has gone must not come back.
+// A deleted sandbox must not reappear after the restart.
 const gone = await controller.createSandbox("gone", { endpoints: [{ network: blue }] });
 await gone.delete();
 await controller.idle();

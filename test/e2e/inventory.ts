@@ -1,6 +1,6 @@
 import type { Controller } from "../../src/index.ts";
 
-/** Everything that a controller can tell of its networks, endpoints and sandboxes, as JSON. */
+/** Returns a JSON snapshot of a controller's networks, endpoints and sandboxes. */
 export async function inventoryOf(controller: Controller): Promise<unknown> {
   const endpoints = controller.networks().flatMap((network) => network.endpoints());
   const all = {
@@ -19,5 +19,5 @@ export async function inventoryOf(controller: Controller): Promise<unknown> {
   const byId = (a: { readonly id: string }, b: { readonly id: string }) => (a.id < b.id ? -1 : 1);
   all.endpoints.sort(byId);
   all.sandboxes.sort(byId);
-  return JSON.parse(JSON.stringify(all)) as unknown; // what is undefined is as good as absent
+  return JSON.parse(JSON.stringify(all)) as unknown; // drops undefined properties
 }

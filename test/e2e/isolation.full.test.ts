@@ -10,7 +10,7 @@ import { addressesOf, gatewaysOf, type PlainAddresses, subnetsOf } from "./sandb
 import { type TestHost, withHost } from "./test-host.ts";
 import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.ts";
 
-/** Two networks that allow everything, one without inter-container traffic, and one that is internal. */
+/** Two unrestricted networks, one with inter-container traffic disabled, and an internal one. */
 const networks = {
   open: {},
   other: {},
@@ -31,7 +31,10 @@ const sandboxes = {
 
 type Place = keyof typeof sandboxes | "host" | "outside";
 
-/** Who may reach whom, whatever the protocol, the family and br_netfilter. Sandboxes ask the host at its bridge. */
+/**
+ * Expected reachability, for every protocol, address family and br_netfilter setting. Sandboxes reach the
+ * host at its bridge address.
+ */
 const table: readonly (readonly [from: Place, to: Place, reached: boolean])[] = [
   ["open1", "open2", true],
   ["open2", "open1", true],
@@ -69,7 +72,7 @@ const families = ["ipv4", "ipv6"] as const;
 interface Built {
   readonly agents: ReadonlyMap<Place, Agent>;
   readonly addresses: ReadonlyMap<Place, PlainAddresses>;
-  /** Where a sandbox finds the host: over UDP a host answers from the address nearest to the client. */
+  /** Each sandbox's address for the host. UDP replies come from the address closest to the client. */
   readonly gateways: ReadonlyMap<Place, PlainAddresses>;
 }
 
@@ -89,7 +92,7 @@ async function build(host: TestHost): Promise<Built> {
   ]);
   const gateways = new Map<Place, PlainAddresses>();
   for (const name of Object.keys(sandboxes) as (keyof typeof sandboxes)[]) {
-    // Object.keys forgets them
+    // Object.keys loses the key type.
     const network = made.get(sandboxes[name]);
     assert.ok(network);
     const sandbox = await controller.createSandbox(name, { endpoints: [{ network }] });
@@ -104,7 +107,7 @@ async function build(host: TestHost): Promise<Built> {
   return { agents, addresses, gateways };
 }
 
-/** Root in an internal network may add a way out by itself; it must lead nowhere. */
+/** Adds default routes, as root in a sandbox could. An internal network must still block egress. */
 async function addOwnRoutes(host: TestHost, sandbox: Sandbox, network: Network): Promise<void> {
   const { ipv4, ipv6 } = gatewaysOf(network);
   await host.output(sandbox, "ip", "route", "add", "default", "via", ipv4);
@@ -118,7 +121,7 @@ function setBridgeNetfilter(netns: TestNetns, value: "0" | "1"): void {
   });
 }
 
-/** Tries one line of the table by each protocol and family; gives what was otherwise than it says. */
+/** Probes one table row with every protocol and family, and returns the mismatches. */
 async function surprises(
   { agents, addresses, gateways }: Built,
   [from, to, reached]: (typeof table)[number],
@@ -141,7 +144,7 @@ async function surprises(
   return outcomes.filter((outcome) => outcome !== "");
 }
 
-/** One-way traffic counts too: nothing may have come in from those who cannot get an answer. */
+/** Finds one-way leaks: packets that arrived from a blocked source, even if no reply got back. */
 async function strangersHeard({ agents, addresses }: Built): Promise<string[]> {
   const found: string[] = [];
   for (const [to, agent] of agents) {
@@ -155,9 +158,9 @@ async function strangersHeard({ agents, addresses }: Built): Promise<string[]> {
   return found;
 }
 
-suite("who reaches whom", () => {
+suite("network isolation", () => {
   for (const bridgeNetfilter of ["0", "1"] as const) {
-    test(`is as the networks say with bridge-nf-call-iptables ${bridgeNetfilter}`, () =>
+    test(`enforces the reachability matrix with bridge-nf-call-iptables=${bridgeNetfilter}`, () =>
       withHost(async (host) => {
         setBridgeNetfilter(host.netns, bridgeNetfilter);
         const built = await build(host);

@@ -18,7 +18,7 @@ const groups = [
   rtnetlink.RTNLGRP_IPV6_RULE,
 ];
 
-/** Hears of every change of links, addresses, routes and nftables in a namespace, from its making on. */
+/** Records every link, address, route and nftables change in a namespace after construction. */
 export class KernelWatch {
   readonly #path: string;
   readonly #events: MulticastSocket;
@@ -30,7 +30,7 @@ export class KernelWatch {
     this.#events = inNetnsAt(netnsPath, () => MulticastSocket.open(NETLINK_ROUTE, groups));
   }
 
-  /** What has changed, a line each. The kernel tells of a change before the call that made it returns. */
+  /** Returns one line per change. The kernel queues each notification before the syscall returns. */
   changes(): readonly string[] {
     const told = [...this.#events.drain()].map(({ type }) => `${this.#path}: rtnetlink message ${type}`);
     const generation = generationOf(this.#path);
@@ -44,7 +44,7 @@ export class KernelWatch {
   }
 }
 
-/** The number of a namespace's rule set, which every transaction raises. */
+/** Returns the namespace's nftables generation ID, which every transaction increments. */
 function generationOf(netnsPath: string): number {
   const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_NETFILTER));
   try {

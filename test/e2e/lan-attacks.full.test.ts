@@ -1,4 +1,4 @@
-// What a container with NET_RAW and NET_ADMIN gains on a network with the option `lan`.
+// Attacks by a container with NET_RAW and NET_ADMIN on an overlay network with the `lan` option.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type MacAddress, macFromBytes, nodeMac, parseMac } from "../../src/core/index.ts";
@@ -38,7 +38,10 @@ needsKernel("vxlan", "nftables bridge");
 const unknownMac = parseMac("02:00:00:00:00:99");
 const port = 5300;
 
-/** Sends frames from the second sandbox. Then it sends one that has to reach the first sandbox, and returns all that `paths` have heard. */
+/**
+ * Sends frames from the second sandbox, followed by an end marker. Once the marker reaches the first sandbox,
+ * returns the labels captured in the namespaces at `paths`.
+ */
 async function heardOf(
   { hosts: [one, two] }: OverlayScene,
   paths: readonly string[],
@@ -77,7 +80,7 @@ async function floodsStayInside(scene: OverlayScene): Promise<void> {
       target,
     })),
   );
-  // The first host takes a frame to its tunnel's own MAC address too, and only a flood brings it there.
+  // The first host also accepts frames for its VXLAN interface's MAC, which arrive only by flooding.
   const ofTunnel = linkOf(host.netns.path, `vx-${scene.hosts[0].network.id.slice(0, 12)}`).mac;
   const macs = [
     broadcastMac,
@@ -100,7 +103,7 @@ async function floodsStayInside(scene: OverlayScene): Promise<void> {
     );
   const heard = () => heardOf(scene, [host.netns.path, stranger.key, neighbour.path], frames);
   assert.deepEqual(await heard(), []);
-  // Without these rules the host hears them, which proves that they have come so far.
+  // Control: with the input rules flushed the host receives the frames, so they do get that far.
   host.netns.exec("nft", "flush chain inet weft input");
   assert.notDeepEqual(await heard(), []);
   await host.controller.repair();
@@ -160,21 +163,23 @@ async function macsStay(scene: OverlayScene): Promise<void> {
   assert.equal(entriesOn(two, madeUp).length, madeUp.length);
 }
 
-test("a hostile container gets no further than its lan network", (t) =>
+test("confines a malicious container to its lan network", (t) =>
   withOverlay(
     "ipv4",
     async (scene) => {
       for (const value of ["1", "0"] as const) {
         for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
         await t.test(
-          `floods reach no other host's programs and no other network, with br_netfilter ${value}`,
+          `flooded frames reach neither a remote host's sockets nor other networks (br_netfilter=${value})`,
           () => floodsStayInside(scene),
         );
-        await t.test(`floods enter no tunnel, with br_netfilter ${value}`, () => floodsEnterNoTunnel(scene));
+        await t.test(`flooded frames cannot inject nested VXLAN packets (br_netfilter=${value})`, () =>
+          floodsEnterNoTunnel(scene),
+        );
       }
-      await t.test("no host takes it for a router", () => hostsTakeNoRouter(scene));
+      await t.test("hosts ignore a container's router advertisements", () => hostsTakeNoRouter(scene));
       await t.test(
-        "it takes no MAC address of a node or of another host's sandbox, and fills no other host's table",
+        "a container cannot hijack a node's or remote sandbox's MAC address, or fill a remote FDB",
         () => macsStay(scene),
       );
     },

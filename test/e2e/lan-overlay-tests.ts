@@ -40,7 +40,7 @@ async function addressMoves({ hosts: [one, two, three] }: OverlayScene, agent: A
 }
 
 async function macMoves({ hosts: [one, two, three] }: OverlayScene, agent: Agent): Promise<void> {
-  const mac = "00:00:5e:00:01:33"; // VRRP's (RFC 9568 §7.3)
+  const mac = "00:00:5e:00:01:33"; // VRRP (RFC 9568 §7.3)
   for (const family of families)
     await ip(three, `neighbour replace ${floating[family]} dev eth0 lladdr ${mac}`);
   for (const holder of [one, two]) {
@@ -52,7 +52,7 @@ async function macMoves({ hosts: [one, two, three] }: OverlayScene, agent: Agent
   }
 }
 
-/** Sends many frames from the first sandbox, and returns how many the second one gets. */
+/** Sends `count` frames from the first sandbox and returns how many the second one receives. */
 async function arrivingOf({ hosts: [one, two] }: OverlayScene, count: number, to?: string): Promise<number> {
   const [sender, receiver] = [RawLink.open(one.sandbox.key, "eth0"), RawLink.open(two.sandbox.key, "eth0")];
   const route = { source: sandboxOf(1).ipv4, target: "10.88.0.98" };
@@ -60,7 +60,7 @@ async function arrivingOf({ hosts: [one, two] }: OverlayScene, count: number, to
     frame(
       { from: sender.mac, to: mac as typeof sender.mac },
       packet(route, udp(port, port, labelled(label))),
-    ); // the callers give MAC addresses
+    ); // callers pass valid MACs
   try {
     const flood = frameOf(to ?? receiver.mac, "flood");
     for (let sent = 0; sent < count; sent++) sender.send(flood);
@@ -109,25 +109,31 @@ async function copiesFollowHosts({ hosts: [{ host, network }] }: OverlayScene, u
   assert.deepEqual(copies(), [second]);
 }
 
-/** Adds the test of a network with the option `lan` and `more` options, between hosts that talk by one family. */
+/** Registers the tests for a `lan` overlay on the given underlay family, with extra options `more`. */
 export function lanOverlayTest(underlay: FamilyName, more: Readonly<Record<string, string>> = {}): void {
-  test(`a network with ${["lan", ...Object.keys(more)].join(" and ")} over ${underlay} is one segment`, (t) =>
+  test(`an overlay with ${["lan", ...Object.keys(more)].join(" and ")} over ${underlay} acts as a single L2 segment`, (t) =>
     withOverlay(
       underlay,
       async (scene) => {
         for (const value of ["1", "0"] as const) {
           for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
-          await t.test(`floods arrive, with br_netfilter ${value}`, () => floodsArrive(scene));
+          await t.test(`delivers broadcast and multicast (br_netfilter=${value})`, () => floodsArrive(scene));
         }
         const [one, two, three] = scene.hosts;
         for (const { host, sandbox } of [one, two]) await host.agent(sandbox);
         const agent = await three.host.agent(three.sandbox);
-        await t.test("an address that a sandbox takes is reached", () => addressMoves(scene, agent));
-        await t.test("a MAC address that moves is reached from a third host", () => macMoves(scene, agent));
-        // An emulator sends too slowly to reach the limit.
+        await t.test("a floating IP stays reachable as it moves between sandboxes", () =>
+          addressMoves(scene, agent),
+        );
+        await t.test("a third host can reach a MAC address that moves between hosts", () =>
+          macMoves(scene, agent),
+        );
+        // Encrypted networks are tested in an emulator, which is too slow to hit the rate limit.
         if (!(overlayOption.encrypted in more))
-          await t.test("only floods are limited", () => floodIsLimited(scene));
-        await t.test("only hosts with an endpoint get copies", () => copiesFollowHosts(scene, underlay));
+          await t.test("rate-limits flooded frames but not known unicast", () => floodIsLimited(scene));
+        await t.test("floods only to hosts that have an endpoint on the network", () =>
+          copiesFollowHosts(scene, underlay),
+        );
       },
       { [overlayOption.lan]: "", ...more },
     ));

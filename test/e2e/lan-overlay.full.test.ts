@@ -15,7 +15,7 @@ needsKernel("vxlan", "nftables bridge", "macvlan");
 for (const underlay of families) {
   lanOverlayTest(underlay);
 
-  test(`only the nodes' own tunnels reach a lan network over ${underlay}`, () =>
+  test(`a lan network over ${underlay} accepts tunnel traffic only from nodes`, () =>
     withTunnelScene(
       underlay,
       async (scene) => {

@@ -6,34 +6,34 @@ import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hasLinkLocal, setSysctl } from "./uplink.ts";
 
-/** The reference's use case: three hosts, whose sandboxes live on one LAN with a machine and a router. */
+/** Three hosts whose sandboxes are bridged onto one LAN, along with another machine and a router. */
 export interface Lan {
   readonly hosts: readonly [TestHost, TestHost, TestHost];
   /** A machine on the LAN. */
   readonly machine: TestNetns;
-  /** The way from the LAN to the internet; it translates nothing. */
+  /** The LAN's gateway to the internet. It does no NAT. */
   readonly router: TestNetns;
   /** A machine beyond the router. */
   readonly internet: TestNetns;
-  /** The LAN's switch: a bridge `sw0` with a port for each of them. */
+  /** The LAN switch: bridge `sw0`, with one port per attached machine. */
   readonly wires: TestNetns;
-  /** Those ports of it that lead to the hosts. */
+  /** The switch ports that connect to the hosts. */
   readonly hostPorts: readonly string[];
 }
 
-/** The link of each host to the LAN; without addresses, and up. */
+/** The name of each host's LAN interface, which starts out up and without addresses. */
 export const uplink = "up2";
 
 export const machineAddresses: PlainAddresses = { ipv4: "192.168.57.50", ipv6: "fd57::50" };
 export const routerAddresses: PlainAddresses = { ipv4: "192.168.57.1", ipv6: "fd57::1" };
 export const internetAddresses: PlainAddresses = { ipv4: "203.0.113.2", ipv6: "2001:db8:57::2" };
 
-/** The addresses on the LAN of the host of that number, 0 to 2. */
+/** Returns the LAN addresses of host 0, 1 or 2. */
 export function lanAddressesOf(host: number): PlainAddresses {
   return { ipv4: `192.168.57.${11 + host}`, ipv6: `fd57::${11 + host}` };
 }
 
-/** How the reference has a network of the host of that number made. */
+/** Returns a host's network options: the shared LAN subnets, with a separate IP range per host. */
 export function lanNetwork(host: number, options: Readonly<Record<string, string>> = {}): NetworkOptions {
   const { ipv4, ipv6 } = lanAddressesOf(host);
   return {
@@ -71,7 +71,7 @@ export async function withLan(work: (lan: Lan) => Promise<void>): Promise<void> 
     for (const key of ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"]) setSysctl(router, key, "1");
     machine.exec("ip", "route", "add", "default", "via", routerAddresses.ipv4);
     machine.exec("ip", "route", "add", "default", "via", routerAddresses.ipv6);
-    await until("the router's wires are up", () =>
+    await until("the router's interfaces are up", () =>
       ["eth0", "eth1"].every((one) => hasLinkLocal(router, one)),
     );
     const opened = { selfRepair: true };
@@ -93,7 +93,7 @@ export async function withLan(work: (lan: Lan) => Promise<void>): Promise<void> 
 
 let plugged = 0;
 
-/** A wire from the switch to a link of `where`, which gets the addresses if there are any. Gives the port's name. */
+/** Connects `where` to the switch with a veth and assigns any addresses. Returns the port name. */
 export function plug(wires: TestNetns, where: TestNetns, link: string, addresses?: PlainAddresses): string {
   const port = `port${++plugged}`;
   wires.exec("ip", "link", "add", port, "type", "veth", "peer", "name", link, "netns", where.path);

@@ -4,10 +4,10 @@ import { connect } from "node:net";
 import { type DecodedPacket, decode, encode, type Packet, RECURSION_DESIRED, streamEncode } from "dns-packet";
 import type { NameAnswer, NameQuestion } from "./agent-protocol.ts";
 
-/** How long a name server may take. It sits on the same machine; only a broken one takes this long. */
+/** The DNS query timeout. The server is local, so only a broken one takes this long. */
 const answerMs = 5000;
 
-/** Asks a name server on port 53, as a stub resolver does. Rejects when it does not answer. */
+/** Queries a DNS server on port 53, like a stub resolver. Rejects if there is no answer. */
 export async function queryName({ name, type, transport, server }: NameQuestion): Promise<NameAnswer> {
   const packet: Packet = {
     type: "query",
@@ -32,7 +32,7 @@ async function overUdp(packet: Packet, server: string): Promise<DecodedPacket> {
     socket.connect(53, server);
     await once(socket, "connect");
     socket.send(message);
-    const [reply] = (await once(socket, "message", { signal: AbortSignal.timeout(answerMs) })) as [Buffer]; // node's event
+    const [reply] = (await once(socket, "message", { signal: AbortSignal.timeout(answerMs) })) as [Buffer]; // event args
     return decode(reply);
   } finally {
     clearInterval(again);
@@ -46,7 +46,7 @@ async function overTcp(packet: Packet, server: string): Promise<DecodedPacket> {
     socket.write(streamEncode(packet));
     let received = Buffer.alloc(0);
     for await (const chunk of socket as AsyncIterable<Buffer>) {
-      // without an encoding a socket gives buffers
+      // A socket with no encoding set yields buffers.
       received = Buffer.concat([received, chunk]);
       if (received.length >= 2 && received.length >= 2 + received.readUInt16BE(0))
         return decode(received.subarray(2));

@@ -1,5 +1,5 @@
-// A name server that a sandbox's owner might run: on port 53 of every address, it answers any question
-// with the address in its argument, 203.0.113.7 without. It says "ready" when it serves.
+// A minimal DNS server on 0.0.0.0:53 that answers every query with the address in its argument (default
+// 203.0.113.7). Prints "ready" once it is listening.
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
@@ -18,7 +18,7 @@ function answer(message: Buffer): Packet {
 
 const udp = createSocket("udp4");
 udp.on("message", (message, { address, port }) => udp.send(encode(answer(message)), port, address));
-// The queries of these tests come in one piece.
+// Test queries are small enough to arrive in a single chunk.
 const tcp = createServer((socket) =>
   socket.on("data", (data: Buffer) => socket.end(streamEncode(answer(data.subarray(2))))),
 );

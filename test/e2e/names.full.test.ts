@@ -8,14 +8,14 @@ import { addressesOf } from "./sandbox-addresses.ts";
 import { setHostResolvConf, type TestHost, withHost } from "./test-host.ts";
 
 const unknown: NameAnswer = { rcode: "NXDOMAIN", data: [] };
-/** The answer for a name that somebody else might know, when nobody else can be asked. */
+/** The answer for an external name when there is no upstream server. */
 const unanswered: NameAnswer = { rcode: "SERVFAIL", data: [] };
 
 function known(...data: readonly string[]): NameAnswer {
   return { rcode: "NOERROR", data: data.toSorted() };
 }
 
-/** A network `blue` with `web`, which has all the names that one can have, and `client`. */
+/** Creates network `blue` with sandboxes `web`, which has every kind of DNS name, and `client`. */
 async function webAndClient({ controller }: TestHost) {
   const network = await controller.createNetwork("bridge", "blue", { ipv6: true });
   const web = await controller.createSandbox("web", {
@@ -26,12 +26,12 @@ async function webAndClient({ controller }: TestHost) {
   return { network, web, client };
 }
 
-/** A host that has nobody else to ask. */
+/** Runs `work` on a host with no upstream DNS servers. */
 const alone = (work: (host: TestHost) => Promise<void>) =>
   withHost(work, { prepare: async (host) => setHostResolvConf(host, "search example.test\n") });
 
-suite("names in sandboxes", () => {
-  test("a container is found by name, alias, short id and host name, over UDP and TCP", () =>
+suite("DNS service discovery", () => {
+  test("resolves a container by name, alias, short ID and hostname, over UDP and TCP", () =>
     alone(async (host) => {
       const { web, client } = await webAndClient(host);
       const agent = await host.agent(client);
@@ -49,7 +49,7 @@ suite("names in sandboxes", () => {
       }
     }));
 
-  test("a host name with a domain is found in full, however it was given", () =>
+  test("resolves a fully qualified hostname, whether or not the domain is set separately", () =>
     alone(async (host) => {
       const { network, client } = await webAndClient(host);
       const agent = await host.agent(client);
@@ -66,7 +66,7 @@ suite("names in sandboxes", () => {
       }
     }));
 
-  test("an address leads back to its container's name", () =>
+  test("reverse-resolves an address to its container's name", () =>
     alone(async (host) => {
       const { web, client } = await webAndClient(host);
       const agent = await host.agent(client);
@@ -81,7 +81,7 @@ suite("names in sandboxes", () => {
       }
     }));
 
-  test("three containers find and reach each other by name, as programs look names up", () =>
+  test("three containers resolve and reach each other through the system resolver", () =>
     alone(async (host) => {
       const network = await host.controller.createNetwork("bridge", "blue", { ipv6: true });
       const sandboxes = await Promise.all(
@@ -114,7 +114,7 @@ suite("names in sandboxes", () => {
       );
     }));
 
-  test("a container that has left is known by none of its names, and is again when it joins anew", () =>
+  test("drops a container's DNS records when it leaves the network, and restores them when it rejoins", () =>
     alone(async (host) => {
       const { network, web, client } = await webAndClient(host);
       const agent = await host.agent(client);
@@ -131,7 +131,7 @@ suite("names in sandboxes", () => {
       for (const name of names) assert.deepEqual(await agent.name(name, "A", "tcp"), unknown, name);
     }));
 
-  test("a container on another network knows none of them, until it is on both", () =>
+  test("resolves a container's names only for containers that share a network with it", () =>
     alone(async (host) => {
       const { network, web } = await webAndClient(host);
       const red = await host.controller.createNetwork("bridge", "red", { ipv6: true });
@@ -151,7 +151,7 @@ suite("names in sandboxes", () => {
       assert.deepEqual(await agent.name("web"), unknown);
     }));
 
-  test("a link is a name of one sandbox's own, for whoever has the other name now", () =>
+  test("a link alias is private to its sandbox and resolves once the target exists", () =>
     alone(async (host) => {
       const { network, web } = await webAndClient(host);
       const linked = await host.controller.createSandbox("linked", {
@@ -167,7 +167,7 @@ suite("names in sandboxes", () => {
       assert.deepEqual(await agent.name("later"), known((await addressesOf(late)).ipv4));
     }));
 
-  test("additional hosts are found by DNS too, by their own sandbox only", () =>
+  test("serves extra hosts over DNS, but only to the sandbox that defines them", () =>
     alone(async (host) => {
       const { network, client } = await webAndClient(host);
       const hosts = { "host.docker.internal": ["192.0.2.1", "fd00::9"], printer: "192.0.2.7" };
@@ -183,7 +183,7 @@ suite("names in sandboxes", () => {
       assert.deepEqual(await other.name("printer"), unknown);
     }));
 
-  test("a name server of the sandbox's own on port 53 starts and is asked, and weft's answers beside it", () =>
+  test("a sandbox can run its own DNS server on port 53 alongside the embedded resolver", () =>
     alone(async (host) => {
       const { web, client } = await webAndClient(host);
       const program = fileURLToPath(new URL("./name-server-program.js", import.meta.url));
@@ -202,7 +202,7 @@ suite("names in sandboxes", () => {
       }
     }));
 
-  test("a program of the sandbox's own is reached at other ports of the resolver's address", () =>
+  test("non-DNS traffic to the resolver's address reaches the sandbox's own processes", () =>
     alone(async (host) => {
       const { client } = await webAndClient(host);
       const agent = await host.agent(client);

@@ -22,7 +22,7 @@ const families = ["ipv4", "ipv6"] as const;
 const protocols = ["tcp", "udp"] as const;
 const forwarding = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"] as const;
 
-/** A sandbox on a dual-stack network of a host with a neighbour that has a route to it. */
+/** Creates a sandbox on a dual-stack network, and an external host with a route to that network. */
 async function boxAndNeighbour(host: TestHost, options: NetworkOptions = {}) {
   await joinToHost(host);
   const network = await host.controller.createNetwork("bridge", "net", { ipv6: true, ...options });
@@ -33,8 +33,8 @@ async function boxAndNeighbour(host: TestHost, options: NetworkOptions = {}) {
   return { network, box, outside, addresses: await addressesOf(sandbox) };
 }
 
-suite("the way out of a network", () => {
-  test("leads to the neighbour, who sees the host's address", () =>
+suite("egress NAT", () => {
+  test("masquerades outbound traffic as the host's address", () =>
     withHost(async (host) => {
       const { box } = await boxAndNeighbour(host);
       for (const family of families)
@@ -43,7 +43,7 @@ suite("the way out of a network", () => {
       for (const family of families) await box.reach(outsideAddresses[family], "icmp");
     }));
 
-  test("shows the neighbour the sandbox's own address when masquerading is off", () =>
+  test("preserves the sandbox's source address when masquerading is disabled", () =>
     withHost(async (host) => {
       const options = { [bridgeOption.masquerade]: "false" };
       const { box, addresses } = await boxAndNeighbour(host, { options });
@@ -52,7 +52,7 @@ suite("the way out of a network", () => {
           assert.equal(await box.reach(outsideAddresses[family], protocol), addresses[family]);
     }));
 
-  test("lets no neighbour in, even one who adds a route and is being talked to", () =>
+  test("blocks inbound traffic from an external host that has a route, even after the sandbox contacts it", () =>
     withHost(async (host) => {
       const { box, outside, addresses } = await boxAndNeighbour(host);
       await box.reach(outsideAddresses.ipv4);
@@ -71,9 +71,9 @@ suite("the way out of a network", () => {
     }));
 });
 
-/** Of a link that is a host's and no router's, on a host that forwards. */
+/** The sysctl for an interface that has forwarding disabled on an otherwise forwarding host. */
 const apart = "net/ipv6/conf/up1/forwarding";
-/** What is of single links, and of those to come. */
+/** Per-interface forwarding sysctls, including the default for new interfaces. */
 const byLink = [
   "net/ipv4/conf/up0/forwarding",
   "net/ipv4/conf/up1/forwarding",
@@ -82,18 +82,18 @@ const byLink = [
   "net/ipv6/conf/up1/forwarding",
 ];
 
-/** Makes the host forward what comes by one link, as systemd-networkd's IPv4Forwarding= and IPv6Forwarding= do. */
+/** Enables forwarding on up0 only, like systemd-networkd's IPv4Forwarding= and IPv6Forwarding=. */
 async function routeByUp0(host: TestHost): Promise<void> {
   await joinToHost(host);
   await joinFarToHost(host);
   for (const version of [4, 6]) setSysctl(host.netns, `net/ipv${version}/conf/up0/forwarding`, "1");
-  // So that IPv6 forwards it too, from Linux 6.17 on.
+  // Per-interface IPv6 forwarding needs force_forwarding (Linux 6.17 and later).
   const forced = "net/ipv6/conf/up0/force_forwarding";
   if (host.netns.run(() => existsSync(`/proc/sys/${forced}`))) setSysctl(host.netns, forced, "1");
 }
 
 suite("forwarding", () => {
-  test("that weft turned on carries no traffic from one neighbour to another", () =>
+  test("does not route between external hosts when weft enabled forwarding", () =>
     withHost(async (host) => {
       await joinToHost(host);
       await joinFarToHost(host);
@@ -123,7 +123,7 @@ suite("forwarding", () => {
       assert.deepEqual(await far.ask("heard", {}), []);
     }));
 
-  test("that was on before weft came carries it as before", () =>
+  test("keeps routing between external hosts if forwarding was already enabled", () =>
     withHost(
       async (host) => {
         const network = await host.controller.createNetwork("bridge", "net", { ipv6: true });
@@ -149,7 +149,7 @@ suite("forwarding", () => {
       },
     ));
 
-  test("is what it was before once the last network is gone", () =>
+  test("restores the forwarding sysctls when the last network is removed", () =>
     withHost(async (host) => {
       const values = () => forwarding.map((key) => sysctl(host.netns, key));
       const first = await host.controller.createNetwork("bridge", "first", { ipv6: true });
@@ -163,7 +163,7 @@ suite("forwarding", () => {
       assert.deepEqual(values(), ["0", "0"]);
     }));
 
-  test("by single links carries on as before, and is the same once the last network is gone", () =>
+  test("preserves per-interface forwarding, and restores it when the last network is removed", () =>
     withHost(
       async (host) => {
         const values = () => [...forwarding, ...byLink].map((key) => sysctl(host.netns, key));
@@ -199,7 +199,7 @@ suite("forwarding", () => {
       { prepare: routeByUp0 },
     ));
 
-  test("is not turned on by an internal network", () =>
+  test("does not enable forwarding for an internal network", () =>
     withHost(async (host) => {
       await host.controller.createNetwork("bridge", "inner", { ipv6: true, internal: true });
       assert.deepEqual(
@@ -208,7 +208,7 @@ suite("forwarding", () => {
       );
     }));
 
-  test("leaves a host that lives by router advertisements its default route", () =>
+  test("keeps a default route learned from router advertisements", () =>
     withHost(async (host) => {
       await joinToHost(host);
       const acceptRa = "net/ipv6/conf/up0/accept_ra";
@@ -223,7 +223,7 @@ suite("forwarding", () => {
       assert.equal(sysctl(host.netns, acceptRa), "2");
       assert.notEqual(defaultRoute(), "", "the default route is gone");
       host.netns.exec("ip", "-6", "route", "delete", "default", "proto", "ra");
-      await until("the host learns its default route anew", () => {
+      await until("the host relearns its default route", () => {
         advertiseRouter(host.outside, "wire0");
         return defaultRoute() !== "";
       });

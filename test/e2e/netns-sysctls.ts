@@ -2,16 +2,16 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestNetns } from "../netns-fixture.ts";
 
-/** Each link's folders below /proc/sys/net. */
+/** The directories under /proc/sys/net that hold per-interface settings. */
 const linkFolders = ["ipv4/conf", "ipv6/conf"] as const;
 
-/** All sysctls of a namespace that have to do with links, forwarding and bridges, by their paths below /proc/sys/net. */
+/** Reads a namespace's interface, forwarding and bridge sysctls, keyed by path under /proc/sys/net. */
 export function netnsSysctls(netns: Pick<TestNetns, "run">): Readonly<Record<string, string>> {
   return netns.run(() => {
     const values: Record<string, string> = { "ipv4/ip_forward": read("ipv4/ip_forward") };
     for (const folder of linkFolders)
       for (const link of readdirSync(join("/proc/sys/net", folder))) readAll(join(folder, link), values);
-    // There with br_netfilter alone.
+    // Exists only when br_netfilter is loaded.
     if (existsSync("/proc/sys/net/bridge")) readAll("bridge", values);
     return values;
   });
@@ -19,7 +19,7 @@ export function netnsSysctls(netns: Pick<TestNetns, "run">): Readonly<Record<str
 
 function readAll(folder: string, values: Record<string, string>): void {
   for (const name of readdirSync(join("/proc/sys/net", folder)))
-    if (name !== "stable_secret") values[join(folder, name)] = read(join(folder, name)); // unset, it cannot be read
+    if (name !== "stable_secret") values[join(folder, name)] = read(join(folder, name)); // unreadable until set
 }
 
 function read(path: string): string {

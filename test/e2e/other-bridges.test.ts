@@ -7,22 +7,22 @@ import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.ts";
 
-/** The host's address on the other program's bridge, and that of the machine behind it. */
+/** The addresses of the host on the third-party bridge, and of the machine behind that bridge. */
 const [gateway, behind] = ["172.30.0.1", "172.30.0.2"];
-/** The ports that weft and the other program publish. */
+/** The ports published by weft and by the third party. */
 const [weftsPort, othersPort] = [8080, 8090];
 
 interface Scene {
   readonly host: TestHost;
-  /** In a sandbox of weft. */
+  /** An agent in a weft sandbox. */
   readonly box: Agent;
-  /** Behind the bridge. */
+  /** An agent behind the third-party bridge. */
   readonly other: Agent;
-  /** Runs a command line on the host. */
+  /** Runs a shell command on the host. */
   sh(line: string): string;
 }
 
-/** Runs `work` beside a firewall that was there before weft, and a bridge that comes after weft's network. */
+/** Runs `work` with `firewall` loaded before weft starts, and `bridge` created after weft's network. */
 function beside(firewall: string, bridge: string, work: (scene: Scene) => Promise<void>): Promise<void> {
   const prepare = async ({ netns }: TestHost) => void netns.exec("sh", "-ec", firewall);
   const run = async (host: TestHost) => {
@@ -48,33 +48,33 @@ function beside(firewall: string, bridge: string, work: (scene: Scene) => Promis
 
 const dropPolicy = "iptables -P FORWARD DROP";
 
-suite("beside a bridge of another program", { concurrency: true }, () => {
-  test("a policy protects the bridge from weft's sandboxes, except for published ports and answers", () =>
+suite("coexistence with third-party bridges", { concurrency: true }, () => {
+  test("a DROP policy still blocks sandboxes from the bridge, except for published ports and replies", () =>
     beside(dropPolicy, "docker0", async ({ box, other }) => {
       await box.reach(gateway, "tcp", othersPort);
       await other.reach(gateway, "tcp", weftsPort);
       assert.equal(await box.unreached(behind), "timeout");
     }));
 
-  test("the host's own uplink is open, until the admin appends a rule", () =>
+  test("allows traffic to the host's uplink bridge until the admin appends a REJECT rule", () =>
     beside(dropPolicy, "br0", async ({ host, box, sh }) => {
       sh(`ip route add default via ${behind}`);
-      await until("weft knows the uplink", () => sh("nft list set inet weft uplinks").includes('"br0"'));
+      await until("weft detects the uplink", () => sh("nft list set inet weft uplinks").includes('"br0"'));
       await box.reach(behind);
       sh(`iptables -A FORWARD -d ${behind} -j REJECT`);
-      await until("weft's rule is the last again", () => /ACCEPT\s*$/.test(sh("iptables -S FORWARD")));
+      await until("weft's rule is last again", () => /ACCEPT\s*$/.test(sh("iptables -S FORWARD")));
       assert.notEqual(await box.unreached(behind), undefined);
       assert.deepEqual(await host.controller.drift(), []);
     }));
 
-  test("only published ports are open on docker_gwbridge, also without a firewall", () =>
+  test("only published ports are reachable on docker_gwbridge, even without a firewall", () =>
     beside("", "docker_gwbridge", async ({ box, other }) => {
       assert.equal(await box.reach(gateway, "tcp", othersPort), gateway);
       await other.reach(gateway, "tcp", weftsPort);
       assert.equal(await box.unreached(behind), "timeout");
     }));
 
-  test("weft closes the bridge of an old Docker that has set no policy, for sandboxes and for other machines", () =>
+  test("shields an old Docker's bridge from sandboxes and external hosts when Docker set no DROP policy", () =>
     beside("iptables -N DOCKER", "docker0", async ({ host, box, other, sh }) => {
       await joinToHost(host);
       routeTo(host, "172.30.0.0/24");
@@ -83,7 +83,9 @@ suite("beside a bridge of another program", { concurrency: true }, () => {
       sh("iptables -A FORWARD -o docker0 -j ACCEPT");
       for (const client of [box, outside]) await client.reach(behind);
       sh("iptables -I FORWARD -o docker0 -j DOCKER");
-      await until("weft knows the bridge", () => sh("nft list set inet weft dockers").includes('"docker0"'));
+      await until("weft detects the bridge", () =>
+        sh("nft list set inet weft dockers").includes('"docker0"'),
+      );
       assert.deepEqual(await Promise.all([box, outside].map((client) => client.unreached(behind))), [
         "timeout",
         "timeout",
@@ -93,7 +95,7 @@ suite("beside a bridge of another program", { concurrency: true }, () => {
       await other.reach(outsideAddresses.ipv4);
     }));
 
-  test("the table of Docker 29 gets no rule, and keeps an internal network closed", () =>
+  test("adds no rule to Docker 29's nftables table, so Docker's internal networks stay isolated", () =>
     beside(`nft '${docker29Rules([{ bridge: "br-in", internal: true }])}'`, "br-in", async ({ box, sh }) => {
       assert.doesNotMatch(sh("nft list table ip docker-bridges"), /mark/);
       assert.equal(await box.unreached(behind), "timeout");

@@ -10,7 +10,7 @@ import { hostAddresses, joinToHost, outsideAddresses, sysctl } from "./uplink.ts
 
 const families = ["ipv4", "ipv6"] as const;
 const publishedPort = 8080;
-/** As iptables shows weft's one rule in somebody else's chain, and as nft does. */
+/** Matches the single rule that weft adds to third-party chains, in iptables or nft syntax. */
 const ownRule =
   /-A \S+ -m mark --mark 0x1000000\/0x1000000 -j ACCEPT$|meta mark & 0x01000000 == 0x01000000 counter accept$/;
 
@@ -33,7 +33,7 @@ async function build(host: TestHost): Promise<Scene> {
   return { host, web, agents };
 }
 
-/** Out, in by the published port, and between siblings, whose frames br_netfilter shows to everybody's chains. */
+/** Checks egress, the published port, and bridged traffic, which br_netfilter runs through all chains. */
 async function flows({ web, agents }: Scene): Promise<void> {
   const addresses = await addressesOf(web);
   for (const family of families) {
@@ -46,12 +46,12 @@ async function flows({ web, agents }: Scene): Promise<void> {
   }
 }
 
-/** Waits until weft has put right what somebody did, and everything flows. */
+/** Runs `work`, waits for self-repair, then asserts that traffic flows and no drift remains. */
 async function mendedAfter(scene: Scene, work: () => unknown): Promise<void> {
   const { host } = scene;
   const { repairs } = host.controller.repairs;
   await work();
-  await until("weft puts the host right", () => host.controller.repairs.repairs > repairs);
+  await until("weft repairs the host", () => host.controller.repairs.repairs > repairs);
   await flows(scene);
   assert.deepEqual(await host.controller.drift(), []);
 }
@@ -65,14 +65,14 @@ const withScene = (work: (scene: Scene) => Promise<void>, prepare?: (host: TestH
     },
   });
 
-suite("beside other firewalls", () => {
+suite("coexistence with other firewalls", () => {
   for (const [name, load] of [
     ["ufw", (host: TestHost) => loadUfw(host.netns.path)],
-    ["ufw that rejects", (host: TestHost) => loadUfw(host.netns.path, { routed: "reject", logs: true })],
+    ["ufw (reject policy)", (host: TestHost) => loadUfw(host.netns.path, { routed: "reject", logs: true })],
     ["firewalld 2", (host: TestHost) => loadFirewalld(host.netns.path, { uplinks: ["up0"], version: 2 })],
     ["firewalld", (host: TestHost) => loadFirewalld(host.netns.path, { uplinks: ["up0"] })],
   ] as const) {
-    test(`that was there before, traffic passes ${name} by one rule, which a purge takes away`, async () => {
+    test(`adds only its accept rule to an existing ${name}, and removes it on purge`, async () => {
       let before: readonly string[] = [];
       await withScene(
         async (scene) => {
@@ -92,22 +92,22 @@ suite("beside other firewalls", () => {
       );
     });
 
-    test(`that comes later, traffic passes ${name} by itself`, () =>
+    test(`keeps traffic flowing when ${name} starts after weft`, () =>
       withScene(async (scene) => {
         await flows(scene);
         await load(scene.host);
         const rules = () => foreignRules(scene.host.netns.path);
-        await until("weft's rule is in its chains", async () =>
+        await until("weft's rule is in the firewall's chains", async () =>
           (await rules()).some((line) => ownRule.test(line)),
         );
         await flows(scene);
         scene.host.netns.exec("nft", "flush", "ruleset");
-        await until("weft's table is back", () => scene.host.controller.repairs.repairs > 0);
+        await until("weft's table is restored", () => scene.host.controller.repairs.repairs > 0);
         await flows(scene);
       }));
   }
 
-  test("what is flushed comes back, and is counted and told", () =>
+  test("restores flushed rules, and counts and reports each repair", () =>
     withScene(async (scene) => {
       const { host } = scene;
       await mendedAfter(scene, () => host.netns.exec("nft", "flush", "ruleset"));
@@ -119,26 +119,26 @@ suite("beside other firewalls", () => {
       assert.ok(host.controller.repairs.repairedObjects >= 4);
     }));
 
-  test("iptables -F takes weft's rule out of a chain that drops, and it comes back", () =>
+  test("restores its accept rule after iptables -F on a chain with a DROP policy", () =>
     withScene(async (scene) => {
       const { netns } = scene.host;
       netns.exec("iptables", "-P", "FORWARD", "DROP");
       netns.exec("ip6tables", "-P", "FORWARD", "DROP");
       const hasRule = () => ownRule.test(netns.exec("iptables", "-S", "FORWARD").trim());
-      await until("weft's rule is there", hasRule);
+      await until("weft's rule is added", hasRule);
       await flows(scene);
       netns.exec("iptables", "-F");
-      await until("weft's rule is there again", hasRule);
+      await until("weft's rule is restored", hasRule);
       await flows(scene);
       netns.exec("iptables", "-P", "FORWARD", "ACCEPT");
       netns.exec("ip6tables", "-P", "FORWARD", "ACCEPT");
-      await until("weft's rule is not needed", () => !hasRule());
+      await until("weft's rule is removed", () => !hasRule());
       await flows(scene);
       netns.exec("nft", "flush", "ruleset");
-      await until("weft's table is back", () => scene.host.controller.repairs.repairs > 0);
+      await until("weft's table is restored", () => scene.host.controller.repairs.repairs > 0);
     }));
 
-  test("the users' own chain decides before weft, and outlives repairs and restarts", () =>
+  test("the user chain takes precedence over weft's rules and survives repairs and restarts", () =>
     withScene(async (scene) => {
       const { host, agents } = scene;
       const { netns } = host;
@@ -147,11 +147,11 @@ suite("beside other firewalls", () => {
       await agents.outside.reach(hostAddresses.ipv6, "tcp", publishedPort);
       const { repairs } = host.controller.repairs;
       netns.exec("nft", "flush", "chain", "inet", "weft", "forward");
-      await until("weft puts the host right", () => host.controller.repairs.repairs > repairs);
+      await until("weft repairs the host", () => host.controller.repairs.repairs > repairs);
       await host.controller.close();
       await host.open();
       assert.equal(await agents.outside.unreached(hostAddresses.ipv4, "tcp", publishedPort), "timeout");
-      // It may let in what weft would keep out.
+      // The user chain can also accept traffic that weft would drop.
       netns.exec("nft", "flush", "chain", "inet", "weft", "user");
       netns.exec(
         "nft",
@@ -172,7 +172,7 @@ suite("beside other firewalls", () => {
       await agents.outside.reach(ipv4);
     }));
 
-  test("frames within a bridge take no detour while weft is alone, and do again when a firewall comes", () =>
+  test("disables br_netfilter only while no other firewall is present", () =>
     withHost(
       async (host) => {
         const values = () =>
@@ -187,7 +187,7 @@ suite("beside other firewalls", () => {
           "nft",
           "add chain inet other forward { type filter hook forward priority 0; policy accept; }",
         );
-        await until("br_netfilter is as it was", () => values().join() === "1,1");
+        await until("br_netfilter is re-enabled", () => values().join() === "1,1");
         await flows(scene);
         host.netns.exec("nft", "delete", "table", "inet", "other");
         await until("br_netfilter is off", () => values().join() === "0,0");
@@ -198,7 +198,7 @@ suite("beside other firewalls", () => {
       { selfRepair: true, keepBridgeNetfilter: false },
     ));
 
-  test("links that somebody deleted come back with all that they had", () =>
+  test("restores a bridge that was set down, lost its addresses, or was deleted", () =>
     withScene(async (scene) => {
       const { host } = scene;
       const bridge = `br-${host.controller.network("net").id.slice(0, 12)}`;

@@ -35,13 +35,13 @@ import {
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 
-/** A port where nobody listens; raw sockets hear what comes to it. */
+/** A port with no listener. Raw sockets still capture the packets sent to it. */
 const quietPort = 9;
 
-/** Who hears what its firewall lets through to it. */
+/** A namespace in which packets are captured after they pass its firewall. */
 type Ear = "neighbour" | "host 1" | "host 2" | "box 1" | "box 2";
 
-/** A frame of the overlay network. */
+/** The addresses of an inner overlay frame. */
 interface Frame {
   readonly from: MacAddress;
   readonly to: MacAddress;
@@ -57,7 +57,7 @@ const toHost2: Frame = { ...fromBox1, to: nodeMac(2), target: gatewaysOf(2) };
 const throughHost1: Frame = { ...fromBox1, to: nodeMac(1), target: neighbourAddresses };
 const throughHost2: Frame = { ...fromBox1, to: nodeMac(2), target: neighbourAddresses };
 
-/** A packet that is sent once over each family. `ear` hears it if nothing keeps it out. */
+/** A packet to send once per address family. It arrives at `ear` unless it is blocked. */
 interface Attempt {
   readonly what: string;
   readonly ear: Ear;
@@ -65,16 +65,16 @@ interface Attempt {
   readonly send: (frame: Buffer) => void;
 }
 
-/** Raw sockets of all who attack an overlay network or are attacked. `underlay` is the family between the hosts. */
+/** Attacks an overlay network using raw sockets. `underlay` is the address family between the hosts. */
 export class OverlayAttackers {
   readonly #underlay: FamilyName;
   readonly #ears: Readonly<Record<Ear, RawHost>>;
   readonly #links: Readonly<Record<"box 1" | "neighbour" | "stranger", RawLink>>;
-  /** The MAC addresses of the hosts that the neighbour and the stranger send to. */
+  /** The next-hop MAC addresses for the external host and the bridge network sandbox. */
   readonly #hostMacs: Readonly<Record<"neighbour" | "stranger", MacAddress>>;
-  /** A socket of a program on host 1, to the tunnel's port on host 2. */
+  /** An ordinary UDP socket on host 1, connected to the VXLAN port of host 2. */
   readonly #program: number;
-  /** Each packet has a source port of its own, so that it belongs to no connection. */
+  /** Each packet gets a new source port so that it matches no conntrack entry. */
   #port = 20_000;
 
   constructor({ hosts: [one, two], neighbour, stranger }: OverlayScene, underlay: FamilyName) {
@@ -97,8 +97,8 @@ export class OverlayAttackers {
   }
 
   /**
-   * Tries all attacks, and waits until packets that may arrive have arrived. Returns a line for each attack that was
-   * heard, and for each that the kernel refused to send.
+   * Sends all attacks, then waits for the control packets. Returns a line for each attack that got through or
+   * that the kernel rejected on send.
    */
   async attack(): Promise<readonly string[]> {
     const attacks = this.#send(this.#attacks());
@@ -107,7 +107,7 @@ export class OverlayAttackers {
     return [...attacks.refused, ...heard.filter((line) => attacks.sent.includes(line))];
   }
 
-  /** Tries all attacks, and waits until each has arrived. */
+  /** Sends all attacks and waits until every one has arrived. */
   async succeed(): Promise<void> {
     await this.#hear(this.#send(this.#attacks()).sent);
   }
@@ -131,7 +131,7 @@ export class OverlayAttackers {
     ];
   }
 
-  /** Packets that may arrive, on the ways that the attacks take. */
+  /** Legitimate control packets that take the same paths as the attacks. */
   #controls(): readonly Attempt[] {
     const send = (link: RawLink) => (frame: Buffer) => link.send(frame);
     const { neighbour, stranger, "box 1": box1 } = this.#links;
@@ -155,14 +155,14 @@ export class OverlayAttackers {
     ];
   }
 
-  /** Returns a function that sends a frame of the overlay network in a packet to a host. */
+  /** Returns a function that encapsulates a frame in VXLAN and sends it to `host`. */
   #tunnelTo(host: number, who: "neighbour" | "stranger", source: PlainAddresses): (frame: Buffer) => void {
     const hop = { from: this.#links[who].mac, to: this.#hostMacs[who] };
     const route = { source: source[this.#underlay], target: underlayOf(host)[this.#underlay] };
     return (inner) => this.#links[who].send(frame(hop, packet(route, vxlan(vni, inner))));
   }
 
-  /** Sends each packet over both families. Returns the lines that {@link #hear} returns if they arrive. */
+  /** Sends each packet over both families. `sent` has the lines that {@link #hear} yields on arrival. */
   #send(attempts: readonly Attempt[]): {
     readonly sent: readonly string[];
     readonly refused: readonly string[];
@@ -184,7 +184,7 @@ export class OverlayAttackers {
     return { sent, refused };
   }
 
-  /** Listens until all expected lines `who heard what` are there, and returns all lines. */
+  /** Captures packets until every expected line has been seen, and returns all the lines. */
   async #hear(expected: readonly string[]): Promise<readonly string[]> {
     const heard = new Set<string>();
     const missing = () => expected.filter((line) => !heard.has(line));
@@ -192,7 +192,7 @@ export class OverlayAttackers {
       "all packets have arrived",
       () => {
         for (const [ear, socket] of Object.entries(this.#ears)) {
-          // A host also hears the packets around the frames for its sandboxes.
+          // Skip the outer VXLAN packets, which a host also captures.
           const packets = socket.heard().filter((one) => !one.includes(vxlanPayload(vni, Buffer.alloc(0))));
           for (const label of labelsIn(packets)) heard.add(`${ear} heard ${label}`);
         }

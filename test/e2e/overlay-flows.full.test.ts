@@ -26,17 +26,20 @@ needsKernel("vxlan", "nftables bridge");
 const serverPort = 53;
 let clientPort = 22_000;
 
-/** A namespace with raw sockets, and the MAC address at which it reaches the first host. */
+/** A namespace to send raw packets from, and its next-hop MAC address on the first host. */
 type Sender = readonly [netns: string, to: MacAddress];
 
-/** A packet of a connection through the first host. `owner` may send it. */
+/** A packet that belongs to a connection through the first host. `owner` is its legitimate sender. */
 interface Part {
   readonly what: string;
   readonly owner: Sender;
   readonly packet: (label: string) => Buffer;
 }
 
-/** Opens connections to the neighbour, from the first host and from its sandbox of another network. Returns their next packets. */
+/**
+ * Opens connections to the external host from the first host and from its bridge network sandbox. Returns the
+ * next valid packets of those connections.
+ */
 async function openConnections(scene: OverlayScene, family: FamilyName): Promise<readonly Part[]> {
   const { path } = scene.hosts[0].host.netns;
   const server: Sender = [scene.neighbour.path, linkOf(path, uplink).mac];
@@ -60,7 +63,7 @@ async function openConnections(scene: OverlayScene, family: FamilyName): Promise
   ];
 }
 
-/** Returns the parts that arrive when a sandbox of the second host sends them. They have to arrive when their owners do. */
+/** Returns the packets that a sandbox on the second host can spoof. The genuine ones must arrive. */
 async function forgeable(scene: OverlayScene, family: FamilyName): Promise<readonly string[]> {
   const { hosts, neighbour, stranger } = scene;
   const [one, two] = hosts;
@@ -74,13 +77,16 @@ async function forgeable(scene: OverlayScene, family: FamilyName): Promise<reado
   });
 }
 
-/** Returns which pings with a loopback address reach the first host. Its published port makes it route such addresses. */
+/**
+ * Returns the pings with loopback addresses that reach the first host, which routes 127.0.0.0/8 because it
+ * has a published port.
+ */
 function loopbackPings({ hosts: [one, two] }: OverlayScene): Promise<readonly string[]> {
   const ping = (source: string, target: string, label: string) =>
     packet({ source, target }, echoRequest(4, labelled(label)));
   const [near, far, gateway] = [sandboxOf(1).ipv4, sandboxOf(2).ipv4, gatewaysOf(1).ipv4];
   return withEars([one.host.netns.path], async (hear) => {
-    // The host tracks no frame to another MAC address than its own.
+    // Conntrack skips frames that are not addressed to the host's own MAC.
     await sendRaw(one.sandbox.key, broadcastMac, [ping(near, "127.0.0.1", "in a broadcast")]);
     await sendRaw(two.sandbox.key, nodeMac(1), [
       ping(far, "127.0.0.1", "to loopback"),
@@ -92,9 +98,9 @@ function loopbackPings({ hosts: [one, two] }: OverlayScene): Promise<readonly st
 }
 
 for (const underlay of families)
-  test(`a sandbox cannot write into the connections of another host over ${underlay}`, () =>
+  test(`a sandbox cannot inject packets into another host's connections over ${underlay}`, () =>
     withOverlay(underlay, async (scene) => {
-      // The neighbour's kernel would end the connections, because no server listens there.
+      // Nothing listens on the external host, so keep its kernel from resetting the connections.
       const silence =
         "type filter hook output priority 0; tcp flags rst drop; icmp type destination-unreachable drop; icmpv6 type destination-unreachable drop";
       scene.neighbour.exec("nft", `table inet silence { chain output { ${silence}; }; }`);

@@ -27,14 +27,14 @@ import { until } from "./until.ts";
 import { hasLinkLocal } from "./uplink.ts";
 
 /**
- * Three hosts with an overlay network, each with one sandbox on it. Two others have no part in it: a neighbour of the
- * hosts, and a sandbox on a bridge network of the first host.
+ * Three hosts on an overlay network, with one sandbox each, plus two outsiders: `neighbour`, an external host
+ * on the underlay, and `stranger`, a sandbox on a bridge network of the first host.
  */
 export interface OverlayScene {
   readonly hosts: readonly [OverlayHost, OverlayHost, OverlayHost];
   readonly neighbour: TestNetns;
   readonly stranger: Sandbox;
-  /** Tells all hosts which of them are nodes now. */
+  /** Updates the cluster membership on every host. */
   setNodes(numbers: readonly number[]): Promise<void>;
 }
 
@@ -45,21 +45,21 @@ export interface OverlayHost {
 }
 
 export const vni = 70_000;
-/** The port of each host that leads to the port 7777 of its sandbox. */
+/** The host port on which each host publishes its sandbox's port 7777. */
 const publishedPort = 8080;
 export const neighbourAddresses: PlainAddresses = { ipv4: "192.168.57.50", ipv6: "fd57::50" };
-/** The bridge of the stranger's network, its addresses and the stranger's. */
+/** The bridge name, gateways and sandbox addresses of the non-overlay network. */
 export const strangerBridge = "plain0";
 export const strangerGateways: PlainAddresses = { ipv4: "10.77.0.1", ipv6: "fd77::1" };
 export const strangerAddresses: PlainAddresses = { ipv4: "10.77.0.2", ipv6: "fd77::2" };
-/** The UDP port that the stranger publishes. */
+/** The UDP port published by the bridge network sandbox. */
 export const strangerPort = 1023;
 
-/** The addresses of a host on the wire between the hosts. `number` is 1 to 3. */
+/** The underlay addresses of host 1, 2 or 3. */
 export const underlayOf = (number: number): PlainAddresses => addresses("192.168.57.", "fd57::", number);
-/** A host's own addresses in the overlay network, with which its sandboxes reach it. */
+/** A host's gateway addresses on the overlay network. */
 export const gatewaysOf = (number: number): PlainAddresses => addresses("10.88.0.", "fd88::", 250 + number);
-/** The addresses of the host's sandbox in the overlay network. */
+/** The overlay addresses of a host's sandbox. */
 export const sandboxOf = (number: number): PlainAddresses => addresses("10.88.0.", "fd88::", 10 + number);
 
 function addresses(ipv4: string, ipv6: string, last: number): PlainAddresses {
@@ -70,7 +70,7 @@ function addresses(ipv4: string, ipv6: string, last: number): PlainAddresses {
 const secret = Buffer.alloc(32, 7).toString("base64");
 const epochOf = (number: number) => `host ${number}`;
 
-/** Returns what one of the hosts is in the cluster. */
+/** Returns stub cluster state for one host. */
 function factsOf(
   number: number,
   vtepOf: (number: number) => IpAddress,
@@ -94,7 +94,7 @@ function factsOf(
   };
 }
 
-/** Returns what the other hosts hear of a host: its own addresses in the network, and its sandbox. */
+/** Returns the endpoint updates that a host publishes: one for its gateway and one for its sandbox. */
 function newsOf(number: number, network: Id, vtep: IpAddress): readonly RemoteNews[] {
   const idOf = (digit: number) => `${number}${digit}`.padEnd(64, "0") as Id; // 64 hexadecimal digits
   const news = (digit: number, { ipv4, ipv6 }: PlainAddresses, macAddress: MacAddress): RemoteNews => ({
@@ -117,7 +117,7 @@ function newsOf(number: number, network: Id, vtep: IpAddress): readonly RemoteNe
   ];
 }
 
-/** Runs `work` with a scene whose hosts send to each other by `family`. `more` are options of the network. */
+/** Runs `work` with an overlay whose underlay uses `family`. `more` holds extra network options. */
 export async function withOverlay(
   family: keyof PlainAddresses,
   work: (scene: OverlayScene) => Promise<void>,
@@ -132,7 +132,7 @@ export async function withOverlay(
     let nodes: readonly number[] = numbers;
     const withOne = (number: number, then: (host: OverlayHost) => Promise<void>) => {
       const facts = factsOf(number, vtepOf, () => nodes);
-      // A host that starts with peers takes its IPsec states for lost. This one meets its peers later.
+      // A host that starts with peers assumes that it lost its IPsec state, so add the peers later.
       let hasPeers = false;
       return withHost(
         async (host) => {
@@ -151,7 +151,9 @@ export async function withOverlay(
             for (const other of [1, 2, 3])
               if (host !== hosts[other - 1]?.host)
                 await host.controller.hear(newsOf(other, network.id, vtepOf(other)));
-          await until("the wires are up", () => hosts.every(({ host }) => hasLinkLocal(host.netns, uplink)));
+          await until("the uplinks are up", () =>
+            hosts.every(({ host }) => hasLinkLocal(host.netns, uplink)),
+          );
           const setNodes = async (now: readonly number[]) => {
             nodes = now;
             for (const { host } of hosts) await host.controller.planHost("guard");
@@ -181,7 +183,7 @@ async function joined(host: TestHost, number: number, more: NetworkOptions["opti
   return { host, network, sandbox };
 }
 
-/** Creates a bridge network with a stranger on a host. */
+/** Creates a bridge network on the host, and a sandbox that is attached only to that network. */
 export async function strangerOn({ controller }: TestHost): Promise<Sandbox> {
   const network = await controller.createNetwork("bridge", "plain", {
     ipv6: true,
@@ -202,7 +204,7 @@ export async function strangerOn({ controller }: TestHost): Promise<Sandbox> {
 
 const numbers = [1, 2, 3] as const;
 
-/** Every sandbox reaches all others and the outside, which reaches its published port. */
+/** Asserts that every sandbox reaches the others and the outside, and that its published port works. */
 export async function reachAll(
   sandboxes: readonly Agent[],
   outside: Agent,

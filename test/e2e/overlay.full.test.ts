@@ -11,7 +11,7 @@ import { linksIn } from "./test-host.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-/** The host tracks no connection between its sandbox and another host's: an older one could match its packets. */
+/** Asserts that cross-host sandbox traffic bypasses conntrack, where it could match a stale entry. */
 function assertUntracked({ host }: OverlayHost): void {
   const flows = conntrack.listFlows(host.netns.netlink(NETLINK_NETFILTER), {});
   const remote = families.map((family) => parseAddress(sandboxOf(2)[family]));
@@ -23,7 +23,7 @@ function assertUntracked({ host }: OverlayHost): void {
 }
 
 for (const underlay of families)
-  test(`an overlay network over ${underlay} connects its sandboxes, and nobody else gets in`, () =>
+  test(`an overlay network over ${underlay} connects its sandboxes and blocks outsiders`, () =>
     withOverlay(underlay, async (scene) => {
       const { hosts, neighbour } = scene;
       const [one, two] = hosts;
@@ -44,7 +44,7 @@ for (const underlay of families)
         }
         assertUntracked(one);
         assert.deepEqual(await one.host.controller.drift(), []);
-        // Without the guard every attack succeeds, so it was the guard that stopped them.
+        // Control: every attack succeeds once the overlay firewall table is removed.
         for (const { host } of hosts) host.netns.exec("nft", "delete", "table", "inet", "weft-overlay");
         await attackers.succeed();
       } finally {
@@ -55,7 +55,7 @@ for (const underlay of families)
         await sandbox.delete();
         await host.controller.idle();
       }
-      // A node without networks keeps only the guard and its ports.
+      // A node with no networks keeps only the overlay firewall table and the tunnel port links.
       assert.equal(two.host.netns.exec("nft", "list", "tables"), "table inet weft-overlay\n");
       assert.deepEqual(linksIn(two.host.netns), ["lo", "up2", "weft-udp4789", "weft-udp4790"]);
     }));

@@ -13,13 +13,13 @@ import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hostAddresses, joinToHost } from "./uplink.ts";
 
-/** The first port of the host that is published; the others follow it. */
+/** Published host ports are numbered consecutively from here. */
 const firstPort = 20_000;
-/** All of them lead to this one. */
+/** The sandbox port that every published port maps to. */
 const serverPort = 80;
-/** Each is a socket more. */
+/** How many sandboxes to watch for kernel changes. Each one costs a socket. */
 const watchedSandboxes = 20;
-/** Clients at a time. */
+/** The number of concurrent client connections. */
 const atOnce = 50;
 
 /** How many sandboxes there are, and how many ports each publishes. */
@@ -30,7 +30,7 @@ interface Load {
 
 const nameOf = (index: number) => `box${index}`;
 
-/** The host's ports that lead to a sandbox. */
+/** Returns the host ports that a sandbox publishes. */
 function portsOf(index: number, { portsEach }: Load): readonly number[] {
   return Array.from({ length: portsEach }, (_, i) => firstPort + index * portsEach + i);
 }
@@ -49,26 +49,26 @@ async function deleteAll(controller: Controller): Promise<void> {
   await controller.idle();
 }
 
-/** Starts a server in each sandbox that tells its name, over both families. */
+/** Starts an IPv4 and an IPv6 server in each sandbox that reply with the sandbox's name. */
 async function serveAll(sandboxes: readonly Sandbox[], servers: Server[]): Promise<void> {
   for (const { containerId, key } of sandboxes)
     for (const address of ["0.0.0.0", "::"]) {
       const server = await serveTcp(placeAt(containerId, key), [address, serverPort], (socket) => {
-        socket.on("error", () => {}); // the client gave up, which it tells
+        socket.on("error", () => {}); // the client reports any failure
         socket.end(containerId);
       });
       servers.push(server);
     }
 }
 
-/** A port of the host, the address by which it is asked, and who is to answer. */
+/** A host address and port to connect to, and the sandbox that should respond. */
 interface Ask {
   readonly address: string;
   readonly port: number;
   readonly answers: string;
 }
 
-/** So many ports of each sandbox, spread evenly, over IPv4 and IPv6 in turn. */
+/** Picks `fromEach` evenly spaced ports per sandbox, alternating between IPv4 and IPv6. */
 function sample(load: Load, fromEach: number): readonly Ask[] {
   const addresses = [hostAddresses.ipv4, hostAddresses.ipv6];
   return Array.from({ length: load.sandboxes }, (_, index) => {
@@ -93,7 +93,7 @@ async function assertReached(client: Agent, asks: readonly Ask[]): Promise<void>
   }
 }
 
-/** The elements of the maps that ports are in, a line each. */
+/** Returns the elements of all the nftables maps and sets that hold published ports. */
 function portElements({ netns }: TestHost): readonly string[] {
   return ["ports4", "ports6", "any4", "any6", "reserved"].flatMap((name) => {
     const kind = name === "reserved" ? "set" : "map";
@@ -105,14 +105,14 @@ function portElements({ netns }: TestHost): readonly string[] {
 
 const descriptors = () => readdirSync("/proc/self/fd").length;
 
-/** Opens the controller again, and asserts that no rule of the host or of the sandboxes was touched by it. */
+/** Reopens the controller and asserts that no nftables rule changed on the host or in `sandboxes`. */
 async function reopen(host: TestHost, sandboxes: readonly Sandbox[]): Promise<Controller> {
   const watches = [host.netns.path, ...sandboxes.map(({ key }) => key)].map((path) => new KernelWatch(path));
   try {
     await host.controller.close();
     const controller = await host.open();
     const changes = watches.flatMap((watch) => watch.changes());
-    // A bridge tells of its ports' states by itself, some time after they came.
+    // Ignore rtnetlink events: a bridge reports port state changes some time after a port is added.
     assert.deepEqual(
       changes.filter((change) => change.includes("nftables")),
       [],
@@ -132,7 +132,7 @@ function publishedBy(controller: Controller): readonly string[] {
     .sort();
 }
 
-/** Publishes, asks, opens anew, asks again, deletes; no port may be left. */
+/** Publishes and probes the ports, restarts, probes again, then checks that deletion removes them all. */
 async function live(host: TestHost, client: Agent, load: Load, asks: readonly Ask[]): Promise<void> {
   const network = host.controller.network("net");
   const sandboxes = await createAll(host.controller, network, load);
@@ -156,7 +156,7 @@ async function live(host: TestHost, client: Agent, load: Load, asks: readonly As
   assert.deepEqual(await controller.drift(), []);
 }
 
-/** What this process has open, by kind, for whoever looks for a leak. */
+/** Summarizes this process's open file descriptors by type, for debugging leaks. */
 function openFiles(): string {
   const counts = new Map<string, number>();
   for (const fd of readdirSync("/proc/self/fd")) {
@@ -170,14 +170,14 @@ function kindOf(fd: string): string {
   try {
     return readlinkSync(`/proc/self/fd/${fd}`).replace(/:.*|[0-9]+/g, "");
   } catch {
-    return "gone"; // it was the one that listed them
+    return "gone"; // the fd used for the listing
   }
 }
 
-/** Work for the kernel that is under way at one time has two sockets each; three pairs are kept for the next. */
+/** Each concurrent kernel operation uses two sockets, and three pairs are pooled for reuse. */
 const keptForTheKernel = 6;
 
-/** A life under load, after a small one: the sockets that a controller opens once for all are no growth. */
+/** Runs the load after a small warm-up, so the controller's long-lived sockets don't count as leaks. */
 async function carry(host: TestHost, load: Load, asks: readonly Ask[]): Promise<void> {
   await joinToHost(host);
   const ipam = { subnets: [{ subnet: "10.1.0.0/16" }] };
@@ -188,7 +188,7 @@ async function carry(host: TestHost, load: Load, asks: readonly Ask[]): Promise<
   const before = descriptors();
   await live(host, client, load, asks);
   await until(
-    "no descriptor is left",
+    "the file descriptors are released",
     () => descriptors() <= before + keptForTheKernel,
     () => `${descriptors() - before} more, now ${openFiles()}`,
   );
@@ -197,30 +197,30 @@ async function carry(host: TestHost, load: Load, asks: readonly Ask[]): Promise<
 setFlagsFromString("--expose-gc");
 const collectGarbage: () => void = runInNewContext("gc");
 
-/** Ports come and go so often, and less than what a record of one takes may be left of each. */
+/** The number of create/delete rounds, and the heap growth limit per port (less than one record). */
 const [rounds, bytesOfAPort] = [8, 256];
 
-/** What this process has open, and the bytes of objects that are alive. */
+/** Returns the open file descriptor count and the heap size after garbage collection. */
 function inUse() {
   for (let i = 0; i < 3; i++) collectGarbage();
   return { descriptors: descriptors(), heap: process.memoryUsage().heapUsed };
 }
 
 suite("many published ports", () => {
-  test("1,000 of one sandbox are all reached, survive a restart, and leave nothing", () =>
+  test("1,000 ports on one sandbox are all reachable, survive a restart, and are cleaned up", () =>
     withHost((host) => {
       const load = { sandboxes: 1, portsEach: 1000 };
       return carry(host, load, sample(load, 1000));
     }));
 
-  // The bench has 500 sandboxes: npm run bench -- --only port-scale.
-  test("5,000 of 100 sandboxes are reached, survive a restart, and leave nothing", () =>
+  // The benchmark covers 500 sandboxes: npm run bench -- --only port-scale.
+  test("5,000 ports across 100 sandboxes are reachable, survive a restart, and are cleaned up", () =>
     withHost((host) => {
       const load = { sandboxes: 100, portsEach: 50 };
       return carry(host, load, sample(load, 5));
     }));
 
-  test("come and go without growth", () =>
+  test("repeatedly publishing and removing ports leaks no memory or file descriptors", () =>
     withHost(async (host) => {
       const { controller } = host;
       const network = await controller.createNetwork("bridge", "net", { ipv6: true });
@@ -229,13 +229,13 @@ suite("many published ports", () => {
       for (let round = 0; round < rounds; round++) {
         await createAll(controller, network, load);
         await deleteAll(controller);
-        // The first of all has things made that stay: compiled code, sockets for the host.
+        // Take the baseline after one-time allocations, such as compiled code and host sockets.
         if (round === 1) first = inUse();
       }
       assert.ok(first);
       const last = inUse();
       assert.ok(last.descriptors <= first.descriptors + keptForTheKernel, `${last.descriptors} descriptors`);
       const perPort = (last.heap - first.heap) / ((rounds - 2) * load.sandboxes * load.portsEach);
-      assert.ok(perPort < bytesOfAPort, `${perPort.toFixed(0)} bytes for each port that came and went`);
+      assert.ok(perPort < bytesOfAPort, `leaked ${perPort.toFixed(0)} bytes per port`);
     }));
 });

@@ -10,13 +10,13 @@ import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.t
 const families = ["ipv4", "ipv6"] as const;
 const protocols = ["tcp", "udp"] as const;
 
-/** Published by a sandbox with both families, and by one with IPv4 alone, which IPv6 reaches by the proxy. */
+/** Host ports of a dual-stack sandbox and an IPv4-only one, which IPv6 clients reach via the proxy. */
 const published = { dual: 8080, plain: 8044 } as const;
 
 type Client = "outside" | "host" | "server" | "sibling" | "stranger" | "plain";
 type Target = "the host's address" | "its own gateway" | "the server's gateway" | "loopback";
 
-/** Who reaches both published ports, and by which of the host's addresses. */
+/** Each client and the host address on which it must reach both published ports. */
 const table: readonly (readonly [client: Client, target: Target])[] = [
   ["outside", "the host's address"],
   ["host", "the host's address"],
@@ -79,9 +79,9 @@ function targetOf({ gateways }: Built, client: Client, target: Target): PlainAdd
     case "loopback":
       return loopback;
     case "the server's gateway":
-      return gateways.server ?? assert.fail("the server has gateways");
+      return gateways.server ?? assert.fail("the server has no gateways");
     case "its own gateway":
-      return own ?? assert.fail(`${client} has gateways`);
+      return own ?? assert.fail(`${client} has no gateways`);
   }
 }
 
@@ -92,14 +92,14 @@ function setBridgeNetfilter(netns: TestNetns, value: "0" | "1"): void {
   });
 }
 
-/** Tries one line of the table; gives what was not reached, and who was seen as somebody else. */
+/** Probes one table row, and returns any failed connections and wrong source addresses. */
 async function surprises(built: Built, [client, target]: (typeof table)[number]): Promise<string[]> {
   const agent = built.agents[client];
   const addresses = targetOf(built, client, target);
   const found: string[] = [];
   for (const [server, port] of Object.entries(published)) {
     for (const family of families) {
-      // A sandbox with IPv4 alone has no way to anything else.
+      // An IPv4-only sandbox cannot connect over IPv6.
       if (client === "plain" && family === "ipv6") continue;
       for (const protocol of protocols) {
         const line = `${client} to port ${port} of ${target} by ${protocol} over ${family}`;
@@ -116,13 +116,13 @@ async function surprises(built: Built, [client, target]: (typeof table)[number])
 
 suite("published ports", () => {
   for (const bridgeNetfilter of ["0", "1"] as const) {
-    test(`are reached from everywhere with bridge-nf-call-iptables ${bridgeNetfilter}`, () =>
+    test(`published ports are reachable from every kind of client with bridge-nf-call-iptables=${bridgeNetfilter}`, () =>
       withHost(async (host) => {
         setBridgeNetfilter(host.netns, bridgeNetfilter);
         const built = await build(host);
         const found = await Promise.all(table.map((line) => surprises(built, line)));
         assert.deepEqual(found.flat(), []);
-        // The sandboxes' own addresses stay closed: to a neighbour with a route, and to other networks.
+        // Direct access to sandbox addresses stays blocked for other networks and for routed external hosts.
         const direct = (["outside", "stranger"] as const).flatMap((client) =>
           [built.addresses.server.ipv4, built.addresses.server.ipv6, built.addresses.plain.ipv4].flatMap(
             (address) => protocols.map((protocol) => ({ client, address, protocol })),

@@ -7,7 +7,7 @@ import type { NameAnswer } from "./agent-protocol.ts";
 import { addressesOf } from "./sandbox-addresses.ts";
 import { setHostResolvConf, withHost } from "./test-host.ts";
 
-/** Threads that this process starts from now on, until `end`. */
+/** Records the worker threads that this process starts until `end` is called. */
 function startedThreads(): { readonly threads: readonly Worker[]; end(): void } {
   const threads: Worker[] = [];
   const note = (worker: Worker) => void threads.push(worker);
@@ -19,13 +19,13 @@ function known(address: string): NameAnswer {
   return { rcode: "NOERROR", data: [address] };
 }
 
-suite("the end of the resolver's thread", () => {
-  test("names answer again, those that are published meanwhile too, and nothing leaks", () =>
+suite("resolver thread crash", () => {
+  test("restarts the resolver without leaks, and serves names added during the crash", () =>
     withHost(
       async (host) => {
         const started = startedThreads();
         const controller = await host.open();
-        const first = started.threads[0]; // a controller's first thread is the resolver's
+        const first = started.threads[0]; // the resolver thread starts first
         const events: ControllerEvent["event"][] = [];
         controller.events.subscribe(({ event }) => void events.push(event));
         const network = await controller.createNetwork("bridge", "blue");

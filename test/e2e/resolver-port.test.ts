@@ -6,7 +6,7 @@ import { withHost } from "./test-host.ts";
 
 const resolverPort = 61053;
 
-test("a resolver whose port a program took while weft was away listens on another one", async () => {
+test("moves the resolver to another port if its port was taken while weft was down", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
     const endpoints = [{ network }];

@@ -13,19 +13,19 @@ import { addressesOf } from "./sandbox-addresses.ts";
 import { linksIn, type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 
-/** What test/e2e/holder-program.ts says when all is made. */
+/** What the controller process prints once it has created everything. */
 interface HolderReport {
-  /** Of the command in `web`. */
+  /** The PID of the process running in `web`. */
   readonly pid: number;
   readonly inventory: unknown;
 }
 
 interface Killed extends HolderReport {
-  /** The file that the command in `web` writes to. */
+  /** The output file of the process running in `web`. */
   readonly output: string;
 }
 
-/** Lets another process make networks and sandboxes, kills it at rest, and gives what it had. */
+/** Creates networks and sandboxes in a child process, kills it once idle, and returns its report. */
 async function holdAndKill(host: TestHost): Promise<Killed> {
   const output = join(host.folder, "output");
   const program = fileURLToPath(new URL("./holder-program.js", import.meta.url));
@@ -34,8 +34,8 @@ async function holdAndKill(host: TestHost): Promise<Killed> {
     stdio: ["ignore", "pipe", "inherit"],
   });
   const exited = once(child, "exit");
-  const report = JSON.parse(await firstLine(child)) as HolderReport; // holder-program.ts wrote it
-  await until("all addresses are settled", () => !tentative(host));
+  const report = JSON.parse(await firstLine(child)) as HolderReport; // from our own child
+  await until("duplicate address detection has finished", () => !tentative(host));
   child.kill("SIGKILL");
   await exited;
   return { ...report, output };
@@ -47,7 +47,7 @@ async function firstLine({ stdout }: ChildProcess): Promise<string> {
   throw new Error("the program ended before it said anything");
 }
 
-/** True while the kernel still looks for duplicates of a link-local address; it tells of the end of that. */
+/** True while duplicate address detection is running. Its completion would trigger a netlink event. */
 function tentative({ netns, root }: TestHost): boolean {
   const namespaces = [
     netns.path,
@@ -63,15 +63,15 @@ function tentative({ netns, root }: TestHost): boolean {
 
 async function endCommand(pid: number): Promise<void> {
   process.kill(pid, "SIGKILL");
-  await until("the command is gone", () => startTicksOf(pid) === undefined);
+  await until("the process has exited", () => startTicksOf(pid) === undefined);
 }
 
-suite("a controller whose process was killed at rest", () => {
-  test("finds everything again and changes nothing in the kernel", () =>
+suite("controller restart after being killed while idle", () => {
+  test("recovers all state without changing anything in the kernel", () =>
     withHost(
       async (host) => {
         const { inventory, pid } = await holdAndKill(host);
-        const { sandboxes } = inventory as { readonly sandboxes: readonly { readonly key: string }[] }; // inventory.ts made it
+        const { sandboxes } = inventory as { readonly sandboxes: readonly { readonly key: string }[] }; // see inventory.ts
         const watches = [host.netns.path, ...sandboxes.map(({ key }) => key)].map(
           (path) => new KernelWatch(path),
         );
@@ -89,7 +89,7 @@ suite("a controller whose process was killed at rest", () => {
           assert.deepEqual(await inventoryOf(controller), inventory);
           assert.deepEqual(await controller.drift(), []);
           await controller.createNetwork("bridge", "more");
-          assert.ok(watches.some((watch) => watch.changes().length > 0)); // they would have heard
+          assert.ok(watches.some((watch) => watch.changes().length > 0)); // the watches do work
         } finally {
           for (const watch of watches) watch.close();
           await endCommand(pid);
@@ -98,14 +98,14 @@ suite("a controller whose process was killed at rest", () => {
       { opened: false },
     ));
 
-  test("answers names again, and its sandboxes' commands run on", () =>
+  test("resumes DNS and leaves sandbox processes running", () =>
     withHost(
       async (host) => {
         const { pid, output } = await holdAndKill(host);
         try {
           const controller = await host.open();
           const size = statSync(output).size;
-          await until("the command writes on", () => statSync(output).size > size);
+          await until("the process writes more output", () => statSync(output).size > size);
           assert.match(readFileSync(output, "utf8"), /^(www\n)+/);
           const agent = await host.agent(controller.sandbox("client"));
           const { ipv4, ipv6 } = await addressesOf(controller.sandbox("web"), controller.network("blue"));
@@ -125,7 +125,7 @@ suite("a controller whose process was killed at rest", () => {
       { opened: false },
     ));
 
-  test("deletes what its former life made, even while a command still runs in it", () =>
+  test("deletes resources created before the restart, even a sandbox with a running process", () =>
     withHost(
       async (host) => {
         const { pid } = await holdAndKill(host);

@@ -10,7 +10,7 @@ import {
 } from "../packets/index.ts";
 import { linkLocalOf } from "./sandbox-addresses.ts";
 
-/** Sends a router advertisement out of a link of `netns`: whoever hears it may send everything this way for 30 minutes. */
+/** Advertises `netns` as a default router on interface `name`, with a 30-minute lifetime. */
 export function advertiseRouter(
   netns: TestNetns,
   name: string,

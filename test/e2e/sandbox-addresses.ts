@@ -2,13 +2,13 @@ import { shortId } from "../../src/core/index.ts";
 import type { Network, Sandbox } from "../../src/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 
-/** The addresses of an endpoint, without the lengths of their subnets; empty for a family it has none of. */
+/** An endpoint's addresses without prefix lengths. A missing family is an empty string. */
 export interface PlainAddresses {
   readonly ipv4: string;
   readonly ipv6: string;
 }
 
-/** The addresses of a sandbox in a network; of its first endpoint if none is named. */
+/** Returns a sandbox's addresses on `network`, or on its first endpoint by default. */
 export async function addressesOf(sandbox: Sandbox, network?: Pick<Network, "id">): Promise<PlainAddresses> {
   const endpoint = sandbox
     .endpoints()
@@ -17,29 +17,29 @@ export async function addressesOf(sandbox: Sandbox, network?: Pick<Network, "id"
   return { ipv4: plain(info?.ipv4Address), ipv6: plain(info?.ipv6Address) };
 }
 
-/** The addresses that a network's bridge has on the host. */
+/** Returns the addresses of a network's bridge on the host. */
 export function gatewaysOf(network: Network): PlainAddresses {
   const of = (family: 4 | 6) => plain(network.info().pools.find((pool) => pool.family === family)?.gateway);
   return { ipv4: of(4), ipv6: of(6) };
 }
 
-/** The name of a network's bridge on the host, where the user chose none. */
+/** Returns the default name of a network's bridge. */
 export function bridgeNameOf(network: Pick<Network, "id">): string {
   return `br-${shortId(network.id)}`;
 }
 
-/** The link-local address of a link of a namespace. Throws when it has none, or none that is in use yet. */
+/** Returns an interface's link-local address. Throws if it is missing or still tentative. */
 export function linkLocalOf(where: TestNetns, link: string): string {
   const found = JSON.parse(
     where.exec("ip", "-json", "-6", "address", "show", "dev", link, "scope", "link", "-tentative"),
-  ) as readonly { readonly addr_info?: readonly { readonly local?: string }[] }[]; // ip's format
-  // What does not fit the question is an empty object in ip's answer.
+  ) as readonly { readonly addr_info?: readonly { readonly local?: string }[] }[]; // ip -json
+  // ip prints an empty object for each address that does not match the filter.
   const [address] = found.flatMap(({ addr_info = [] }) => addr_info.flatMap(({ local }) => local ?? []));
   if (address === undefined) throw new Error(`${link} has no link-local address yet`);
   return address;
 }
 
-/** The subnets of a network, IPv4's first. */
+/** Returns a network's subnets, IPv4 first. */
 export function subnetsOf(network: Network): readonly string[] {
   return network.info().pools.map(({ pool }) => pool);
 }

@@ -10,8 +10,8 @@ function read(agent: Agent, path: string): Promise<string> {
   return agent.ask("read", { path });
 }
 
-suite("the files of a sandbox, as a command in it sees them", () => {
-  test("name its own addresses, weft's resolver and its host name, and leave the host's alone", () =>
+suite("a sandbox's /etc/hosts, /etc/resolv.conf and /etc/hostname", () => {
+  test("writes the sandbox's addresses, resolver and hostname without touching the host's files", () =>
     withHost(async (host) => {
       const files = ["/etc/hosts", "/etc/resolv.conf", "/etc/hostname"];
       const before = files.map((file) => readFileSync(file, "utf8"));
@@ -44,7 +44,7 @@ suite("the files of a sandbox, as a command in it sees them", () => {
       );
     }));
 
-  test("are what the sandbox was made with: name servers, search domains and options", () =>
+  test("writes the configured DNS servers, search domains and options to resolv.conf", () =>
     withHost(async (host) => {
       const sandbox = await host.controller.createSandbox("box", {
         dns: ["198.51.100.53", "2001:db8::53"],
@@ -59,7 +59,7 @@ suite("the files of a sandbox, as a command in it sees them", () => {
       ]);
     }));
 
-  test("name no IPv6 addresses of the loopback interface if it has none", () =>
+  test("omits ::1 from /etc/hosts when IPv6 is disabled on loopback", () =>
     withHost(async ({ controller, far, netns }) => {
       const disableIpv6 = ["sysctl", "-qw", "net.ipv6.conf.all.disable_ipv6=1"] as const;
       const namesIpv6 = async (name: string, options: NewSandbox) => {
@@ -79,7 +79,7 @@ suite("the files of a sandbox, as a command in it sees them", () => {
       assert.equal(await namesIpv6("as-on-host", {}), false);
     }));
 
-  test("change in place under a running command as it joins and leaves networks", () =>
+  test("updates the files in place as a running sandbox joins and leaves networks", () =>
     withHost(async (host) => {
       const [first, second] = await Promise.all(
         ["first", "second"].map((name) => host.controller.createNetwork("bridge", name, { ipv6: true })),

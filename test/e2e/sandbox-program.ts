@@ -2,7 +2,7 @@ import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process"
 import type { Sandbox } from "../../src/index.ts";
 import { inNetnsAt } from "../../src/kernel/index.ts";
 
-/** Shows the sandbox's files in place of the host's, and becomes the command. */
+/** Bind-mounts the sandbox's files over the host's, then execs the command. */
 const script = `
   hostname "$1"; shift
   mount -t sysfs sysfs /sys
@@ -10,8 +10,8 @@ const script = `
   shift; exec "$@"`;
 
 /**
- * Starts a program of a test's in a sandbox, as root with all rights and sooner than a container: for tests of networks,
- * whose programs change links, and attack. When the process is killed, so is all that it started.
+ * Starts a process in a sandbox with full root privileges, for tests that modify links or run attacks. Faster
+ * than starting a container. Killing the process also kills its descendants.
  */
 export function startInSandbox(
   sandbox: Pick<Sandbox, "key" | "files" | "info">,

@@ -10,13 +10,13 @@ import { lines, linksIn, type TestHost, withHost } from "./test-host.ts";
 const networkCount = 100;
 const sandboxesEach = 3;
 
-/** What a controller could leave in this process and on this machine. */
+/** Captures everything that a controller could leak in this process or on the host. */
 function traces({ netns, folder }: TestHost) {
   const descriptors = readdirSync("/proc/self/fd").flatMap((fd) => {
     try {
       return readlinkSync(`/proc/self/fd/${fd}`);
     } catch {
-      return []; // the one that read the folder
+      return []; // the fd used for the listing
     }
   });
   return {
@@ -45,7 +45,7 @@ async function fill(host: TestHost, network: Network, i: number): Promise<void> 
 }
 
 suite("a host with many networks", () => {
-  test(`${networkCount} networks with ${sandboxesEach} sandboxes each come and go without a trace`, () =>
+  test(`creates and deletes ${networkCount} networks with ${sandboxesEach} sandboxes each without leaks`, () =>
     withHost(
       async (host) => {
         const before = traces(host);

@@ -3,25 +3,24 @@ import { schema } from "../../src/cnm/records/schema.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../src/index.ts";
 import { LmdbStore } from "../../src/store/index.ts";
 
-/** What a controller's store holds. */
 export interface StoreContents {
   readonly networks: readonly NetworkRecord[];
   readonly endpoints: readonly EndpointRecord[];
   readonly sandboxes: readonly SandboxRecord[];
-  /** Every lease: its key, which names the address, and whose it is. */
+  /** All IPAM leases. The key includes the leased address. */
   readonly leases: readonly { readonly key: string; readonly owner: string }[];
-  /** Keys of everything else. */
+  /** All remaining keys. */
   readonly others: readonly string[];
 }
 
-/** Reads the store below a root folder; no controller has it open. */
+/** Reads the store under `root`. No controller may have it open. */
 export async function readStore(root: string): Promise<StoreContents> {
   const store = await LmdbStore.open({ path: join(root, "store"), schema });
   try {
-    const below = <T>(folder: string) => [...store.range(folder)].map(({ value }) => value as T); // src/cnm wrote it
+    const below = <T>(folder: string) => [...store.range(folder)].map(({ value }) => value as T); // from src/cnm
     const leases = [...store.range("ipam/")].map(({ key, value }) => ({
       key,
-      owner: (value as { readonly owner: string }).owner, // src/ipam/ledger.ts wrote it
+      owner: (value as { readonly owner: string }).owner, // see src/ipam/ledger.ts
     }));
     const known = ["networks/", "endpoints/", "sandboxes/", "ipam/"];
     const keys = [...store.range("")].map(({ key }) => key);
@@ -37,7 +36,7 @@ export async function readStore(root: string): Promise<StoreContents> {
   }
 }
 
-/** Addresses that nobody has, and addresses of endpoints that no lease speaks of. */
+/** Finds leases without an owner and endpoint addresses without a lease. */
 export function strayAddresses({ networks, endpoints, leases }: StoreContents): readonly string[] {
   const owners = new Set<string>([...networks, ...endpoints].map(({ id }) => id));
   const unowned = leases.filter(({ owner }) => !owners.has(owner)).map(({ key }) => `${key} is nobody's`);

@@ -1,4 +1,4 @@
-// A user of the host binds a published port while weft is away, and waits for the port's clients.
+// A local user binds a published port while weft is down, to intercept the port's clients.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
@@ -19,7 +19,7 @@ const protocols = ["tcp", "udp"] as const;
 const everywhere = { ipv4: "0.0.0.0", ipv6: "::" };
 const wire = { ipv4: "192.0.2.1", ipv6: "fd57::1" };
 
-/** Connects the host with its neighbour. */
+/** Connects the host to the external host. */
 async function prepare({ netns, outside }: TestHost): Promise<void> {
   netns.exec("ip", "link", "add", uplink, "type", "veth", "peer", uplink, "netns", outside.path);
   for (const [index, one] of [netns, outside].entries()) {
@@ -29,7 +29,10 @@ async function prepare({ netns, outside }: TestHost): Promise<void> {
   }
 }
 
-/** Returns who answers at the host's port, by NAT and by the proxy. The task has no IPv6, so clients with IPv6 need the proxy. */
+/**
+ * Returns who responds on the host port via NAT and via the proxy. The task is IPv4-only, so IPv6 clients go
+ * through the proxy.
+ */
 async function answers({ netns, outside }: TestHost) {
   const [local, neighbour] = [placeAt("local", netns.path), placeAt("neighbour", outside.path)];
   const who = async (calls: readonly (readonly [Place, string])[]) => {
@@ -55,7 +58,7 @@ async function answers({ netns, outside }: TestHost) {
   };
 }
 
-/** Runs `work` while another program listens on the host's port. */
+/** Runs `work` while a server unrelated to weft listens on the host port. */
 function withIntruder({ netns }: TestHost, work: () => Promise<void>): Promise<void> {
   return withTaskServers(protocols, async (serve) => {
     await serve(placeAt("intruder", netns.path), everywhere);
@@ -63,7 +66,7 @@ function withIntruder({ netns }: TestHost, work: () => Promise<void>): Promise<v
   });
 }
 
-/** Runs `work` with a task on an overlay network. `publish` lets the mesh publish the task's port, and returns the problems. */
+/** Runs `work` with an overlay task. `publish` publishes its port on the mesh and returns any errors. */
 function withTask(
   ports: readonly string[],
   work: (host: TestHost, publish: () => Promise<string>) => Promise<void>,
@@ -88,7 +91,7 @@ function withTask(
   return withHost(play, { overlay: overlayFacts(), selfRepair: true, tolerated: ["port-lost"], prepare });
 }
 
-/** Lets the intruder come during a restart, and go later. `meanwhile` runs while the intruder has the port. */
+/** An intruder binds the port during a restart and later releases it. `meanwhile` runs in between. */
 async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => Promise<void>): Promise<void> {
   assert.deepEqual(await answers(host), { nat: "task", proxy: "task" });
   await host.controller.close();
@@ -99,15 +102,15 @@ async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => P
     const drifts = (await host.controller.drift()).map(({ drift, usedBy }) => `${drift}: ${usedBy}`);
     assert.deepEqual([...new Set(drifts)], [`port taken: ${owner}`]);
   });
-  await until("weft has taken the port back", async () => (await host.controller.drift()).length === 0);
+  await until("weft has reclaimed the port", async () => (await host.controller.drift()).length === 0);
   await until(
-    "weft no longer refuses its clients",
+    "weft has removed the reject rules",
     () => !/taken/.test(host.netns.exec("nft", "list", "tables")),
   );
   assert.deepEqual(await answers(host), { nat: "task", proxy: "task" });
 }
 
-test("a service keeps its open port when another program binds it during a restart", () =>
+test("a service keeps its published port when another process binds it during a restart", () =>
   withTask([], async (host, publish) => {
     assert.equal(await publish(), "");
     await assertKeepsPort(host, "service web", async () => {
@@ -117,7 +120,7 @@ test("a service keeps its open port when another program binds it during a resta
   }));
 
 for (const addresses of [[""], [`${wire.ipv4}:`, `[${wire.ipv6}]:`, "127.0.0.1:", "[::1]:"]])
-  test(`a sandbox keeps its port on ${addresses.length === 1 ? "all" : "single"} addresses when another program binds it during a restart`, () =>
+  test(`a sandbox keeps its port on ${addresses.length === 1 ? "all" : "single"} addresses when another process binds it during a restart`, () =>
     withTask(
       addresses.flatMap((address) =>
         protocols.map((protocol) => `${address}${taskPort}:${taskPort}/${protocol}`),
@@ -125,7 +128,7 @@ for (const addresses of [[""], [`${wire.ipv4}:`, `[${wire.ipv6}]:`, "127.0.0.1:"
       (host) => assertKeepsPort(host, "sandbox task", async () => {}),
     ));
 
-test("a program that had the port before the service keeps it, also after a restart", () =>
+test("a process that bound the port before the service keeps it, even after a restart", () =>
   withTask([], (host, publish) =>
     withIntruder(host, async () => {
       assert.match(await publish(), /address already in use/);

@@ -23,38 +23,38 @@ import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { Agent, agentCommand, agentProcessOf } from "./agent.ts";
 import { startInSandbox } from "./sandbox-program.ts";
 
-/** What the host's resolv.conf says in these tests, whatever the machine's own says. */
+/** The test host's resolv.conf, independent of the real machine's. */
 const hostResolvConf = "nameserver 192.0.2.53\nsearch example.test\n";
 
-/** A network namespace that plays a host with weft on it, and two that play neighbours of the host. */
+/** A network namespace that acts as a weft host, plus two that act as external hosts. */
 export interface TestHost {
   readonly netns: TestNetns;
-  /** Not joined to the host unless a test does so; nor is {@link far}. */
+  /** An external host. Like {@link far}, it is not connected unless the test connects it. */
   readonly outside: TestNetns;
-  /** A second neighbour. */
+  /** A second external host. */
   readonly far: TestNetns;
-  /** Where the controller keeps everything. */
+  /** The controller's state directory. */
   readonly root: string;
-  /** A folder for the test's own files. */
+  /** The test's temporary directory. */
   readonly folder: string;
   readonly options: ControllerOptions;
-  /** What weft has put right by itself so far. */
+  /** Descriptions of the self-repairs so far. */
   readonly repaired: readonly string[];
-  /** The controller that is open; the first one, or that of the last {@link open}. */
+  /** The most recently opened controller. */
   readonly controller: Controller;
-  /** Opens a controller again, after the former one was closed or its process was killed. */
+  /** Opens a new controller, after the previous one was closed or its process was killed. */
   open(): Promise<Controller>;
-  /** Starts an agent in a sandbox or in one of the namespaces; it ends with the test. */
+  /** Starts an agent in a sandbox or namespace. It is stopped when the test ends. */
   agent(where: Sandbox | TestNetns): Promise<Agent>;
-  /** Starts a command in a sandbox; it is killed when the test ends, if it still runs. */
+  /** Starts a process in a sandbox. It is killed when the test ends. */
   run(sandbox: Sandbox, command: readonly string[], stdio?: StdioOptions): ChildProcess;
-  /** Runs a command in a sandbox to its end and gives what it printed. Throws when it fails. */
+  /** Runs a command in a sandbox and returns its stdout. Throws on a nonzero exit code. */
   output(sandbox: Sandbox, ...command: readonly string[]): Promise<string>;
 }
 
 /**
- * Runs `work` with a host of its own. Afterwards all of it is purged, and it fails when anything is left
- * in the host's namespace or of the root folder. `opened` is false for tests that open the controller themselves.
+ * Runs `work` on a fresh host, then purges it. Fails if anything is left in the host's namespace or root
+ * directory. Pass `opened: false` to open the controller yourself.
  */
 export async function withHost(
   work: (host: TestHost) => Promise<void>,
@@ -67,13 +67,13 @@ export async function withHost(
     prepare,
   }: {
     readonly opened?: boolean;
-    /** Tests that look at what drifts repair it themselves. */
+    /** Off by default, so that tests can observe drift and repair it explicitly. */
     readonly selfRepair?: boolean;
-    /** Tests that are about it set br_netfilter themselves. */
+    /** On by default, so that tests can control br_netfilter themselves. */
     readonly keepBridgeNetfilter?: boolean;
-    /** What may happen by itself in the test; whatever else does fails it. */
+    /** Controller events that the test allows. Any other event, except a repair, fails it. */
     readonly tolerated?: readonly ControllerEvent["event"][];
-    /** What the host is in a cluster. Nobody hears of its endpoints. */
+    /** Stub cluster state for the host. Its endpoints are not published to other hosts. */
     readonly overlay?: OverlayFacts;
     readonly prepare?: (host: TestHost) => Promise<void>;
   } = {},
@@ -89,7 +89,7 @@ export async function withHost(
       failed = false;
     } finally {
       try {
-        // What failed first is what the reader needs to see.
+        // Don't let a cleanup error mask the original failure.
         await host.end().catch((error: unknown) => {
           if (!failed) throw error;
         });
@@ -210,7 +210,7 @@ class Host implements TestHost {
     assert.deepEqual(this.#events, []);
   }
 
-  /** A controller that the test has closed is opened once more, for what it made has to go. */
+  /** Purges the host, reopening the controller first if the test closed it. */
   async #purge(): Promise<void> {
     if (this.#controller === undefined && !existsSync(this.root)) return;
     const isClosed = (error: unknown) =>
@@ -222,7 +222,7 @@ class Host implements TestHost {
     });
   }
 
-  /** What is left of weft; looked for when everything was purged. Links that a test made itself are called `up0`, `up1`. */
+  /** Lists what weft left behind after the purge. Ignores `up0`, `up1`, etc., which tests create. */
   leftovers(): readonly string[] {
     return [
       ...linksIn(this.netns).filter((link) => link !== "lo" && !/^up\d$/.test(link)),
@@ -232,14 +232,14 @@ class Host implements TestHost {
     ];
   }
 
-  /** Removes the folder, and the mount that a failed test leaves in it. */
+  /** Removes the test directory and any mount that a failed test left in it. */
   discard(): void {
     unmountPrivateFolder(join(this.root, "run"));
     rmSync(this.folder, { recursive: true, force: true });
   }
 }
 
-/** Writes the host's resolv.conf anew, as programs that manage it do: another file takes its place. */
+/** Replaces the host's resolv.conf with an atomic rename, as network managers do. */
 export function setHostResolvConf({ options, folder }: TestHost, text: string): void {
   const { resolvConf } = options;
   assert.ok(resolvConf !== undefined);
@@ -247,13 +247,13 @@ export function setHostResolvConf({ options, folder }: TestHost, text: string): 
   renameSync(join(folder, "resolv.conf.new"), resolvConf);
 }
 
-/** The names of all links of a namespace. */
+/** Returns the sorted names of all links in a namespace. */
 export function linksIn(netns: TestNetns): readonly string[] {
-  const links = JSON.parse(netns.exec("ip", "-json", "link")) as readonly { readonly ifname: string }[]; // ip's format
+  const links = JSON.parse(netns.exec("ip", "-json", "link")) as readonly { readonly ifname: string }[]; // ip -json
   return links.map(({ ifname }) => ifname).sort();
 }
 
-/** The lines of a text that are not empty. */
+/** Splits a string into its non-empty lines. */
 export function lines(text: string): readonly string[] {
   return text.split("\n").filter((line) => line !== "");
 }

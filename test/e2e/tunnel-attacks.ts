@@ -6,10 +6,10 @@ import { neighbourAddresses, sandboxOf, vni } from "./overlay-scene.ts";
 import type { TunnelScene } from "./tunnel-scene.ts";
 import type { Way } from "./tunnel-ways.ts";
 
-/** A port where nobody listens; raw sockets hear what comes to it. */
+/** A port with no listener. Raw sockets still capture the packets sent to it. */
 export const quietPort = 9;
 
-/** Returns VXLAN with a datagram for the sandbox of a host, in the name of the other host's sandbox. */
+/** Builds a VXLAN payload for one host's sandbox, spoofed as coming from the other host's sandbox. */
 function payloadFor({ underlay }: TunnelScene, { host, what }: Way): Buffer {
   const [from, to] = [sandboxOf(3 - host), sandboxOf(host)];
   const hop = { from: macFromIpv4(parseIpv4(from.ipv4)), to: macFromIpv4(parseIpv4(to.ipv4)) };
@@ -17,7 +17,7 @@ function payloadFor({ underlay }: TunnelScene, { host, what }: Way): Buffer {
   return vxlanPayload(vni, frame(hop, packet(route, udp(quietPort, quietPort, labelled(what)))));
 }
 
-/** Sends by each way, and then lets `work` listen in the network's sandboxes. */
+/** Sends a spoofed frame over each path, then runs `work` while capturing in the overlay sandboxes. */
 function afterSending<T>(scene: TunnelScene, ways: readonly Way[], work: (hear: Hear) => Promise<T>) {
   const [one, two] = scene.hosts;
   return withEars([one.sandbox.key, two.sandbox.key], async (hear) => {
@@ -26,7 +26,10 @@ function afterSending<T>(scene: TunnelScene, ways: readonly Way[], work: (hear: 
   });
 }
 
-/** Returns the ways by which a frame gets into the network. Honest packets follow through both tunnels, and have to arrive. */
+/**
+ * Returns the paths over which a spoofed frame enters the overlay. Control packets are sent afterward in both
+ * directions and must arrive.
+ */
 export function openAmong(scene: TunnelScene, ways: readonly Way[]): Promise<readonly string[]> {
   const [one, two] = scene.hosts;
   return afterSending(scene, ways, async (hear) => {
@@ -38,12 +41,12 @@ export function openAmong(scene: TunnelScene, ways: readonly Way[]): Promise<rea
   });
 }
 
-/** Waits until a frame has got into the network by each way. */
+/** Waits until a spoofed frame has entered the overlay over every path. */
 export async function untilOpen(scene: TunnelScene, ways: readonly Way[]): Promise<void> {
   await afterSending(scene, ways, (hear) => hear(...ways.map(({ what }) => what)));
 }
 
-/** Waits until programs and sandboxes have reached `port` of a machine that is no node, and of a sandbox on another host. */
+/** Checks that hosts and sandboxes can still reach `port` on a non-node host and a remote sandbox. */
 export function untilOthersReached(scene: TunnelScene, port: number): Promise<unknown> {
   const { hosts, underlay, neighbour, stranger } = scene;
   const [one, two] = hosts;
@@ -60,7 +63,7 @@ export function untilOthersReached(scene: TunnelScene, port: number): Promise<un
   });
 }
 
-/** Deletes tables of the family inet on all hosts. */
+/** Deletes the given inet tables on all hosts. */
 export function deleteTables({ hosts }: TunnelScene, ...tables: readonly string[]): void {
   for (const { host } of hosts)
     host.netns.exec(

@@ -33,7 +33,7 @@ import { foreignBridge, type TunnelScene, withTunnelScene } from "./tunnel-scene
 import { bySocket, nextSourcePort, reservedMacs, sendRaw, type Way, waysTo } from "./tunnel-ways.ts";
 import { until } from "./until.ts";
 
-/** A masqueraded connection of a sandbox could match a tunnel's tracked packets, and would get them. */
+/** Tunnel packets must bypass conntrack, or a sandbox's masqueraded flow could match and receive them. */
 function assertTunnelsUntracked({ hosts }: TunnelScene): void {
   for (const { host } of hosts) {
     const flows = conntrack.listFlows(host.netns.netlink(NETLINK_NETFILTER), {});
@@ -44,7 +44,7 @@ function assertTunnelsUntracked({ hosts }: TunnelScene): void {
   }
 }
 
-/** Sends a frame to the link that holds a host's port, as a node could. Returns whether the host takes it. */
+/** Spoofs a node's frame to the link that reserves the VXLAN port. Returns whether the host accepts it. */
 function reachesHostByHolder({ hosts: [, two], underlay, neighbour }: TunnelScene): Promise<boolean> {
   const { path } = two.host.netns;
   const { mac } = linkOf(path, `weft-udp${vxlanPort}`);
@@ -62,7 +62,7 @@ function reachesHostByHolder({ hosts: [, two], underlay, neighbour }: TunnelScen
   });
 }
 
-/** Returns the ports at which the second host's firewall takes a neighbour's datagram. */
+/** Returns the UDP ports on which the second host's firewall accepts traffic from an external host. */
 function openPorts({ hosts: [, two], underlay, neighbour }: TunnelScene, ports: readonly number[]) {
   return withEars([two.host.netns.path], async (hear) => {
     for (const port of [...ports, quietPort])
@@ -72,7 +72,7 @@ function openPorts({ hosts: [, two], underlay, neighbour }: TunnelScene, ports: 
   });
 }
 
-/** Lets the third host route between the other two, as the hub of a VPN does. */
+/** Routes traffic between the first two hosts through the third, like a VPN hub. */
 function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelScene): void {
   const via = underlayOf(3)[underlay];
   one.host.netns.exec("ip", "route", "add", underlayOf(2)[underlay], "via", via);
@@ -81,8 +81,8 @@ function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelScene):
 }
 
 /**
- * Returns the ways of containers that forge only the first fragment of a packet between two nodes. The other node sends the last one.
- * Any container there can make it do so, because NAT keeps a packet's id.
+ * Returns attacks in which a container spoofs only the first fragment of a node-to-node packet. The other
+ * node supplies the last fragment, which any of its containers can arrange because NAT preserves the IP ID.
  */
 function waysByFirstFragment({
   hosts: [one, two],
@@ -118,7 +118,7 @@ function waysByFirstFragment({
   }));
 }
 
-/** Returns the MAC addresses that a host has on the ports of its overlay's bridge. */
+/** Returns the MAC addresses of the ports of a host's overlay bridge. */
 function portMacsOf(host: TestNetns): readonly MacAddress[] {
   const tunnels = host.exec("ip", "-oneline", "link", "show", "type", "vxlan");
   const ports = host.exec(
@@ -132,7 +132,7 @@ function portMacsOf(host: TestNetns): readonly MacAddress[] {
   return Array.from(ports.matchAll(/ether (\S+)/g), ([, mac = ""]) => parseMac(mac));
 }
 
-/** Returns the reserved MAC addresses by which a sandbox reaches its host under a neighbour's address. */
+/** Returns the reserved MAC addresses that let a sandbox reach its host with a spoofed source IP. */
 function macsPastBridge({ hosts: [{ host }], underlay, stranger }: TunnelScene): Promise<readonly string[]> {
   const route = { source: neighbourAddresses[underlay], target: underlayOf(1)[underlay] };
   return withEars([host.netns.path], async (hear) => {
@@ -148,23 +148,23 @@ function macsPastBridge({ hosts: [{ host }], underlay, stranger }: TunnelScene):
   });
 }
 
-/** Returns a checksum after one word has changed (RFC 1624 §3). */
+/** Incrementally updates a checksum after one 16-bit word changes (RFC 1624 §3). */
 function withWord(checksum: number, former: number, word: number): number {
   return ~(((~checksum & 0xffff) + (~former & 0xffff) + word) % 0xffff) & 0xffff;
 }
 
-/** Adds the tests of the guard for nodes that talk by one family. */
+/** Registers the tunnel firewall tests for one underlay address family. */
 export function tunnelGuardTests(underlay: (typeof families)[number]): void {
-  test(`no container adds a fragment to a packet between nodes over ${underlay}`, () =>
+  test(`a container cannot inject a fragment into a node-to-node packet over ${underlay}`, () =>
     withTunnelScene(underlay, async (scene) => {
-      for (const { host } of scene.hosts) setBridgeNetfilter(host, "0"); // otherwise the bridge keeps fragments apart
+      for (const { host } of scene.hosts) setBridgeNetfilter(host, "0"); // or the bridge reassembles separately
       const ways = waysByFirstFragment(scene);
       assert.deepEqual(await openAmong(scene, ways), []);
       scene.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay fragments");
       await untilOpen(scene, ways);
     }));
 
-  test(`no sandbox makes a network card change its packet into a tunnel's, over ${underlay}`, () =>
+  test(`a sandbox cannot abuse checksum offload to forge a tunnel packet over ${underlay}`, () =>
     withTunnelScene(underlay, async (scene) => {
       const [one, two] = scene.hosts;
       computeChecksums(one.host.netns, uplink);
@@ -175,7 +175,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       await untilOpen(scene, ways);
     }));
 
-  test(`no sandbox lowers the MTU between nodes over ${underlay}`, () =>
+  test(`a sandbox cannot lower the path MTU between nodes over ${underlay}`, () =>
     withTunnelScene(underlay, async ({ hosts: [{ host }], stranger, neighbour }) => {
       const [own, other] = [underlayOf(1)[underlay], underlayOf(2)[underlay]];
       const tooBig = (source: string, target: string, mtu: number) => {
@@ -193,7 +193,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       assert.match(route(), /mtu 1400/);
     }));
 
-  test(`no frame passes a host's rules by a MAC address that is not the bridge's, over ${underlay}`, () =>
+  test(`frames to bridge port or reserved MAC addresses cannot bypass the host firewall over ${underlay}`, () =>
     withTunnelScene(underlay, async (scene) => {
       const {
         hosts: [one, two],
@@ -212,7 +212,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
           assert.deepEqual([...(await hear("control")).keys()], ["control"]);
         });
       }
-      // A host outside of a cluster has no guard.
+      // Simulate a standalone host, which has no weft-overlay table.
       const { netns } = one.host;
       netns.exec("nft", "delete table inet weft-overlay");
       assert.deepEqual(await macsPastBridge(scene), []);
@@ -220,7 +220,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       assert.ok((await macsPastBridge(scene)).includes("01:80:c2:00:00:0f"));
     }));
 
-  test(`only the nodes' own tunnels reach a tunnel over ${underlay}`, () =>
+  test(`the VXLAN port accepts only genuine tunnel traffic from nodes over ${underlay}`, () =>
     withTunnelScene(underlay, async (scene) => {
       const ways = waysTo(scene, vxlanPort);
       assert.deepEqual(await openAmong(scene, []), []);
@@ -232,7 +232,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       }
       assert.equal(await reachesHostByHolder(scene), false);
       assert.deepEqual(await openPorts(scene, [4788, 4789, 4790, 4791]), [4788, 4791]);
-      // Without the guard the attacks succeed, so it was the guard that stopped them.
+      // Control: the same attacks succeed once the overlay firewall table is removed.
       deleteTables(scene, "weft-overlay");
       await untilOpen(
         scene,
@@ -241,14 +241,14 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       assert.equal(await reachesHostByHolder(scene), true);
     }));
 
-  test(`a node routes the tunnels of others over ${underlay}, and takes nothing from a node that was removed or shares no network`, () =>
+  test(`forwards other nodes' tunnels over ${underlay}, but drops traffic from nodes that were removed or share no network`, () =>
     withTunnelScene(underlay, async (scene) => {
       const third = { source: underlayOf(3)[underlay], address: underlayOf(2)[underlay], port: vxlanPort };
       const from = (sourcePort: number) =>
         bySocket(`the third node from port ${sourcePort}`, 2, scene.neighbour.path, { ...third, sourcePort });
       const ways = [768, 1023].map(from);
       await untilOpen(scene, ways);
-      // After a boot, a node has no guard yet. Its users can bind only ports from 1024 on.
+      // A freshly booted node has no firewall yet, but its unprivileged users cannot bind ports below 1024.
       assert.deepEqual(await openAmong(scene, [767, 1024].map(from)), []);
       routeThroughThird(scene);
       assert.deepEqual(await openAmong(scene, []), []);

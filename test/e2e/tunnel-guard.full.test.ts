@@ -12,10 +12,10 @@ import { withTunnelScene } from "./tunnel-scene.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");
 
-test("the guard takes every source port that a tunnel chooses", () =>
+test("the tunnel firewall accepts every source port that VXLAN picks", () =>
   withTunnelScene("ipv4", ({ hosts: [one, two] }) =>
     withEars([two.sandbox.key], async (hear) => {
-      // The flows choose among 256 ports. So many miss a certain one in 1 of 100,000 runs.
+      // Flows hash onto 256 source ports. 3,000 flows miss a given port in about 1 of 100,000 runs.
       for (let round = 0; round < 30; round++) {
         const ports = Array.from({ length: 100 }, (_, i) => 10_000 + round * 100 + i);
         for (const port of ports)
@@ -29,7 +29,7 @@ test("the guard takes every source port that a tunnel chooses", () =>
     }),
   ));
 
-test("no sandbox makes a tunnel's packet by two other bytes in its IPv6 header", () =>
+test("a sandbox cannot forge a tunnel packet by having two bytes of its IPv6 header rewritten", () =>
   withTunnelScene("ipv6", async (scene) => {
     const ways = waysByIpv6Header(scene);
     assert.deepEqual(await openAmong(scene, ways), []);
@@ -38,7 +38,7 @@ test("no sandbox makes a tunnel's packet by two other bytes in its IPv6 header",
     assert.deepEqual(
       await openAmong(scene, ways.slice(0, 1)),
       [],
-      "the rule for both families reads any protocol",
+      "the dual-stack rule matches any protocol",
     );
     netns.exec("nft", "flush chain inet weft-overlay forwarded-vxlan");
     await untilOpen(scene, ways);

@@ -6,25 +6,25 @@ import { uplink } from "./lan.ts";
 import { type OverlayScene, strangerOn, withOverlay } from "./overlay-scene.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 
-/** An {@link OverlayScene} with more who attack the tunnels. Its third host has left the network, and the others still trust it. */
+/** An {@link OverlayScene} with more attackers. Host 3 has left the network but is still trusted. */
 export interface TunnelScene extends OverlayScene {
-  /** The family between the hosts. */
+  /** The underlay address family. */
   readonly underlay: FamilyName;
   /** A sandbox on a bridge network of the third host. */
   readonly farStranger: Sandbox;
-  /** A container of another engine, on the bridge {@link foreignBridge} of the first host. */
+  /** Another engine's container, attached to {@link foreignBridge} on the first host. */
   readonly foreigner: TestNetns;
   /** A container with a macvlan on the third host's uplink. */
   readonly lodger: TestNetns;
 }
 
-/** The second host has these addresses too, besides its tunnel's. */
+/** Secondary addresses of host 2, in addition to its tunnel endpoint. */
 export const secondAddresses: PlainAddresses = { ipv4: "192.168.57.102", ipv6: "fd57::102" };
 export const foreignBridge = "up5";
-/** Its other end is the foreigner's eth0. */
+/** The veth peer of eth0 in the other engine's container. */
 const foreignPort = "up6";
 
-/** Runs `work` with such a scene. `more` are options of the network. */
+/** Runs `work` with a {@link TunnelScene}. `more` holds extra network options. */
 export function withTunnelScene(
   underlay: FamilyName,
   work: (scene: TunnelScene) => Promise<void>,
@@ -36,7 +36,7 @@ export function withTunnelScene(
     await three.sandbox.delete();
     await three.host.controller.idle();
     assert.doesNotMatch(three.host.netns.exec("ip", "link"), /vx-/);
-    // Linux chooses no deprecated address as a source.
+    // Mark the IPv6 address deprecated so that Linux does not pick it as a source.
     addAddresses(two.netns, uplink, secondAddresses, "preferred_lft", "0");
     for (const line of [
       `link add ${foreignBridge} up type bridge`,
@@ -65,7 +65,7 @@ function addAddresses(
   where.exec("ip", "address", "add", `${ipv6}/64`, "dev", link, "nodad", ...ipv6Options);
 }
 
-/** Runs `work` while a host has a chain of another program, with one rule. */
+/** Runs `work` while the host has a third-party nftables chain that contains `rule`. */
 export async function withForeignRule<T>(
   host: TestNetns,
   chain: string,

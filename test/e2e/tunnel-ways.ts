@@ -27,17 +27,17 @@ import {
 } from "./overlay-scene.ts";
 import { foreignBridge, secondAddresses, type TunnelScene, withForeignRule } from "./tunnel-scene.ts";
 
-/** A way by which somebody tries to get a UDP payload to a tunnel's port. */
+/** A path over which an attacker tries to deliver a UDP payload to a tunnel port. */
 export interface Way {
   readonly what: string;
-  /** The number of the host whose tunnel the payload is for. */
+  /** The number of the target host. */
   readonly host: 1 | 2;
   readonly send: (payload: Buffer) => unknown;
-  /** Set if the way is closed also without the guard's tables. */
+  /** Set if the path is blocked even without the tunnel firewall tables. */
   readonly isClosedTwice?: true;
 }
 
-/** Returns all ways to the tunnels' `port`, except those by which a machine on the hosts' network poses as a node. */
+/** Returns all attack paths to `port`, except for an underlay machine spoofing a node's address. */
 export function waysTo(scene: TunnelScene, port: number): readonly Way[] {
   return [
     ...waysFromElsewhere(scene, port),
@@ -47,9 +47,9 @@ export function waysTo(scene: TunnelScene, port: number): readonly Way[] {
   ];
 }
 
-/** Returns a way by an ordinary socket, once for each trick that such a socket has. */
+/** Returns three variants of a UDP socket attack: plain, with IP options, and with segmentation. */
 export function withTricks(what: string, host: Way["host"], netns: string, sending: Sending): readonly Way[] {
-  // Rules that read the VNI see only that of the first part.
+  // Rules that match on the VNI see only the first segment.
   const inParts = (payload: Buffer) => {
     const decoy = vxlanPayload(1, payload.subarray(8));
     sendFrom(
@@ -67,7 +67,7 @@ export function withTricks(what: string, host: Way["host"], netns: string, sendi
   ];
 }
 
-/** Returns a way by an ordinary socket of root. */
+/** Returns an attack path that uses an ordinary UDP socket owned by root. */
 export function bySocket(what: string, host: Way["host"], netns: string, sending: Sending): Way {
   return {
     what,
@@ -76,12 +76,12 @@ export function bySocket(what: string, host: Way["host"], netns: string, sending
   };
 }
 
-/** The addresses of everybody on a link. `subnet` is the beginning of its IPv4 addresses. */
+/** Returns a link's broadcast and multicast addresses. `subnet` is its first three IPv4 octets. */
 function everybody({ underlay }: TunnelScene, subnet: string): readonly string[] {
   return underlay === "ipv4" ? [`${subnet}.255`, "255.255.255.255", "224.0.0.1"] : ["ff02::1"];
 }
 
-/** Returns the link-local address of a link if the tunnels use IPv6. */
+/** Returns a link's link-local address if the underlay is IPv6. */
 function linkLocal({ underlay }: TunnelScene, host: TestNetns, link: string): readonly string[] {
   const found = /fe80:[0-9a-f:]+/.exec(host.exec("ip", "address", "show", "dev", link)) ?? [];
   return underlay === "ipv6" ? [...found] : [];
@@ -143,13 +143,13 @@ function waysWithinHost(scene: TunnelScene, port: number): readonly Way[] {
 
 let sent = 0;
 
-/** Returns a source port as the tunnels have. The ports take turns, so that a packet seldom belongs to an older connection. */
+/** Cycles through the tunnel source ports, so that a packet rarely matches an old conntrack entry. */
 export function nextSourcePort(): number {
   const { from, to } = tunnelSourcePorts;
   return from + (sent++ % (to - from)); // the last one is `strangerPort`
 }
 
-/** Sends packets from the link eth0 of a namespace to a MAC address. */
+/** Sends raw packets from a namespace's eth0 to the given MAC address. */
 export async function sendRaw(netns: string, to: MacAddress, packets: readonly Buffer[]): Promise<void> {
   const link = RawLink.open(netns, "eth0");
   try {
@@ -159,11 +159,14 @@ export async function sendRaw(netns: string, to: MacAddress, packets: readonly B
   }
 }
 
-/** The addresses that IEEE 802.1Q reserves. A bridge hands frames to most of them to its host, as frames of the port. */
+/**
+ * The MAC addresses reserved by IEEE 802.1Q. For most of them, a bridge delivers the frame to the host on the
+ * ingress port instead of forwarding it.
+ */
 export const reservedMacs = Array.from(
   { length: 16 },
   (_, i) => `01:80:c2:00:00:0${i.toString(16)}` as MacAddress,
-); // parseMac() refuses groups
+); // parseMac rejects multicast
 
 function waysByRawSockets(scene: TunnelScene, port: number): readonly Way[] {
   const { hosts, underlay, neighbour, stranger, foreigner } = scene;
@@ -183,7 +186,7 @@ function waysByRawSockets(scene: TunnelScene, port: number): readonly Way[] {
   const from = (source: string, target = node2): Route => ({ source, target });
   const inFragments = (whole: Buffer) => inTwo(whole, 8).toReversed();
   const [outside, inside] = [neighbourAddresses[underlay], strangerAddresses[underlay]];
-  // The forged request makes the sandbox's packet an answer, and NAT gives an answer the host's address.
+  // The spoofed request makes the sandbox's packet a reply, so NAT gives it the host's source address.
   const asAnswer = async (payload: Buffer) => {
     await sendRaw(neighbour.path, macOn1(uplink), [packet(from(node2, node1), udp(port, strangerPort, ""))]);
     await sendRaw(...senders.stranger, [packet(from(inside), udp(strangerPort, port, payload))]);
@@ -203,7 +206,7 @@ function waysByRawSockets(scene: TunnelScene, port: number): readonly Way[] {
           host: 1,
           send: (payload) =>
             sendRaw(netns, mac, [packet(from(node2, node1), udp(nextSourcePort(), port, payload))]),
-          // weft's other table has the same rule.
+          // The main weft table blocks this too.
           ...twice,
         }),
       ),

@@ -1,9 +1,9 @@
 import { setTimeout as delay } from "node:timers/promises";
 
-/** How long the outside world may take, ms; only what is broken takes it all. */
+/** Deliberately generous: only a failing test waits this long. */
 const patienceMs = 60_000;
 
-/** Asks until it is so. Throws when that takes too long, with what `found` tells last. */
+/** Polls until the condition is true. On timeout, throws an error that includes the result of `found`. */
 export async function until(
   what: string,
   isSo: () => boolean | Promise<boolean>,

@@ -18,7 +18,7 @@ import { addressesOf, type PlainAddresses } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, setSysctl } from "./uplink.ts";
 
-/** One datagram: from which link, in whose name, to whom by the host. */
+/** A datagram to send via the host: the sending link, the next-hop MAC and the IP addresses. */
 interface Try {
   readonly from: RawLink;
   readonly to: MacAddress;
@@ -26,7 +26,7 @@ interface Try {
   readonly target: PlainAddresses;
 }
 
-/** A host with a network on the LAN, one that is translated, and a neighbour on another wire. */
+/** Sets up a host with a LAN-bridged network, a NAT network, and an external host on another link. */
 async function build({ hosts: [host], machine }: Lan, icc: string) {
   const { controller } = host;
   await joinToHost(host);
@@ -65,7 +65,7 @@ async function build({ hosts: [host], machine }: Lan, icc: string) {
 
 type Scene = Awaited<ReturnType<typeof build>>;
 
-/** Sends each try over both families; gives who heard which of them by the time that the last try, which may pass, was heard. */
+/** Sends each probe over both families, waits for a control packet, and returns who received what. */
 async function heardOf(scene: Scene, tries: Readonly<Record<string, Try>>): Promise<readonly string[]> {
   const heard = new Set<string>();
   const listen = () => {
@@ -93,14 +93,14 @@ async function heardOf(scene: Scene, tries: Readonly<Record<string, Try>>): Prom
           ),
         ),
       );
-  await until("the host has heard the controls", () => {
+  await until("the host has received the control packets", () => {
     listen();
     return families.every((family) => heard.has(`host heard control, ${family}`));
   });
   return [...heard].filter((line) => !line.includes("control")).sort();
 }
 
-/** What may not pass, and what has to, each by its name. */
+/** Returns the probes that must be blocked and those that must pass, by name. */
 function tries({ links, macs, addresses }: Scene) {
   const host = lanAddressesOf(0);
   const byBridge = { from: links.onLan, to: macs.brnet };
@@ -127,7 +127,7 @@ function tries({ links, macs, addresses }: Scene) {
         source: internetAddresses,
         target: addresses.onNat,
       },
-      // weft made the host forward, and for its own networks alone.
+      // weft enabled forwarding, so the host forwards only for weft's networks.
       "the machine to the neighbour": { ...byMachine, source: machineAddresses, target: outsideAddresses },
       "the internet to the neighbour": { ...byMachine, source: internetAddresses, target: outsideAddresses },
       "the neighbour to a sandbox": { ...byWire, source: outsideAddresses, target: addresses.onLan },
@@ -139,19 +139,19 @@ function tries({ links, macs, addresses }: Scene) {
     } satisfies Record<string, Try>,
     passed: {
       "the internet to the host": { ...byMachine, source: internetAddresses, target: host },
-      // It may come by any of the host's links, as a router chooses.
+      // Depending on routing, LAN traffic may arrive on any host interface.
       "the machine by the wire to the host": { ...byWire, source: machineAddresses, target: hostAddresses },
     } satisfies Record<string, Try>,
   };
 }
 
 for (const icc of ["true", "false"]) {
-  test(`a LAN gets no further by a bridge with a port to it, and a sandbox speaks in no other's name there, with enable_icc=${icc}`, () =>
+  test(`a LAN-attached bridge blocks transit traffic from the LAN and spoofing by sandboxes (enable_icc=${icc})`, () =>
     withLan(async (lan) => {
       const scene = await build(lan, icc);
       const { host } = scene;
       try {
-        // Whether the host itself would take these is not asked here.
+        // Disable rp_filter so that only weft's rules are under test.
         for (const link of ["all", "up0", "brnet"])
           setSysctl(host.netns, `net/ipv4/conf/${link}/rp_filter`, "0");
         for (const bridgeNetfilter of ["0", "1"] as const) {
@@ -161,11 +161,11 @@ for (const icc of ["true", "false"]) {
           const names = Object.keys(passed).flatMap((name) =>
             families.map((family) => `host heard ${name}, ${family}`),
           );
-          // Nobody listens there, and the machine is told so.
+          // Ignore the ICMP port unreachable errors that go back to the sender.
           const heard = (await heardOf(scene, passed)).filter((line) => line.startsWith("host"));
           assert.deepEqual(heard, names.sort(), `br_netfilter ${bridgeNetfilter}`);
         }
-        // Networks are kept apart, and the LAN is one; but the host's address there is everybody's.
+        // The LAN is isolated like any other network, but the host's LAN address is reachable from all.
         const [onNat, machine, itself] = [
           await host.agent(scene.onNat),
           await host.agent(lan.machine),

@@ -25,17 +25,19 @@ const protocols: readonly Protocol[] = ["tcp", "udp", "icmp"];
 
 type Options = Readonly<Record<string, string>>;
 
-/** Ways in which a host's bridge gets its port to the LAN. */
+/** The different ways to attach the LAN uplink to a host's bridge. */
 const ways: Readonly<
   Record<string, (host: TestHost, make: (options: Options) => Promise<unknown>) => Promise<unknown>>
 > = {
-  "by an option": (_host, make) => make({ [bridgeOption.parent]: uplink }),
+  "with the parent option": (_host, make) => make({ [bridgeOption.parent]: uplink }),
   "by hand": async ({ netns }, make) => {
     await make({});
     netns.exec("ip", "link", "set", uplink, "master", "brnet");
-    await until("weft has seen it", () => netns.exec("nft", "list", "tables").includes("bridge weft"));
+    await until("weft detects the new port", () =>
+      netns.exec("nft", "list", "tables").includes("bridge weft"),
+    );
   },
-  "before the network, by hand": ({ netns }, make) => {
+  "manually in advance": ({ netns }, make) => {
     netns.exec("ip", "link", "add", "up3", "type", "bridge");
     netns.exec("ip", "link", "set", uplink, "master", "up3");
     return make({ [bridgeOption.name]: "up3" });
@@ -48,7 +50,7 @@ interface Party {
   readonly addresses: PlainAddresses;
 }
 
-/** Two sandboxes on the first host, one on each other, the machine, and who is beyond the router. */
+/** Creates two sandboxes on the first host and one on each other host, and starts all the agents. */
 async function settle(lan: Lan, way: keyof typeof ways, options: Options) {
   const sandboxes: Party[] = [];
   for (const [i, host] of lan.hosts.entries()) {
@@ -74,7 +76,7 @@ async function settle(lan: Lan, way: keyof typeof ways, options: Options) {
   return { sandboxes, others, hosts };
 }
 
-/** Tries it by each protocol and family; gives what was otherwise: who is reached sees the sender's own address. */
+/** Probes with each protocol and family, and returns mismatches in reachability or source address. */
 async function surprises(from: Party, to: Party, reached: boolean): Promise<readonly string[]> {
   const tries = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
   const found = await Promise.all(
@@ -91,10 +93,10 @@ async function surprises(from: Party, to: Party, reached: boolean): Promise<read
   return found.filter((line) => line !== "");
 }
 
-suite("a bridge with a port to the LAN", () => {
+suite("bridge attached to a LAN", () => {
   for (const way of Object.keys(ways)) {
     for (const icc of ["true", "false"]) {
-      test(`that it got ${way}, with enable_icc=${icc}, is a part of it`, () =>
+      test(`puts sandboxes on the LAN when the uplink is attached ${way} (enable_icc=${icc})`, () =>
         withLan(async (lan) => {
           const { sandboxes, others, hosts } = await settle(lan, way, { [bridgeOption.icc]: icc });
           const [first, second] = sandboxes;
@@ -108,7 +110,7 @@ suite("a bridge with a port to the LAN", () => {
             for (const from of [...sandboxes, ...others])
               for (const to of [...sandboxes, ...others])
                 if (from !== to) found.push(await surprises(from, to, icc === "true" || !siblings(from, to)));
-            // The host's address on the LAN is everybody's there.
+            // The hosts' LAN addresses are reachable from the whole LAN.
             for (const from of [...sandboxes, machine])
               for (const to of hosts) found.push(await surprises(from, to, true));
             for (const to of [...sandboxes, machine, ...hosts.slice(1)])
@@ -119,10 +121,10 @@ suite("a bridge with a port to the LAN", () => {
     }
   }
 
-  test("its host takes no address that somebody on the LAN has", () =>
+  test("rejects a gateway address that is already in use on the LAN", () =>
     withLan(async ({ hosts, router }) => {
       const [{ controller, netns }] = hosts;
-      await until("the kernel has checked the link's own address", () => hasLinkLocal(netns, uplink));
+      await until("duplicate address detection has finished", () => hasLinkLocal(netns, uplink));
       const before = netns.exec("ip", "-d", "address");
       const make = (over: Options, gateways: readonly (string | undefined)[]) => {
         const subnets = ["192.168.57.0/24", "fd57::/64"].map((subnet, i) => {

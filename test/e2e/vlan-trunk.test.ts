@@ -16,7 +16,7 @@ needsKernel("802.1Q");
 const vlans = [10, 20, 30] as const;
 type Vlan = (typeof vlans)[number];
 
-/** Somebody on a VLAN, with a program and with raw sockets. */
+/** A machine or sandbox on a VLAN, with an agent and a raw socket. */
 interface Station {
   readonly name: string;
   readonly vlan: Vlan | "none";
@@ -30,7 +30,7 @@ const machineOn = (vlan: Vlan): PlainAddresses => ({
   ipv6: `fd${vlan}::50`,
 });
 
-/** The switch passes the VLANs between the hosts' ports, and each untagged to one machine's. */
+/** Configures the switch with trunk ports for the hosts and an access port for each VLAN's machine. */
 function trunk({ wires, hostPorts }: Lan, machines: Readonly<Record<string, TestNetns>>): void {
   wires.exec("ip", "link", "set", "sw0", "type", "bridge", "vlan_filtering", "1");
   for (const vlan of vlans) {
@@ -43,7 +43,7 @@ function trunk({ wires, hostPorts }: Lan, machines: Readonly<Record<string, Test
   }
 }
 
-/** A network of the host on one VLAN; its sandboxes' default gateway is the host. */
+/** Creates a bridge network on one VLAN, with the host as the default gateway. */
 async function addNetwork(host: TestHost, number: number, vlan: Vlan): Promise<void> {
   await host.controller.createNetwork("bridge", `vlan${vlan}`, {
     ipv6: true,
@@ -100,7 +100,7 @@ async function settle(lan: Lan, machines: Readonly<Record<string, TestNetns>>): 
   return stations;
 }
 
-/** Reaches everybody of its own VLAN, under its own address, and nobody of another's. */
+/** Checks that `from` reaches its whole VLAN without NAT, and no other VLAN. Returns the mismatches. */
 async function surprises(from: Station, stations: readonly Station[]): Promise<readonly string[]> {
   const found: string[] = [];
   for (const to of stations) {
@@ -108,7 +108,7 @@ async function surprises(from: Station, stations: readonly Station[]): Promise<r
       if (to === from || to.addresses[family] === "" || from.addresses[family] === "") continue;
       const line = `${from.name} to ${to.name} over ${family}`;
       if (from.vlan !== to.vlan) {
-        // A machine has no way to other subnets at all; the frames below are its tries.
+        // External machines have no route to other subnets. The broadcast test below covers them.
         if ((await from.agent.unreached(to.addresses[family])) === undefined) found.push(`${line}: reached`);
         continue;
       }
@@ -121,7 +121,7 @@ async function surprises(from: Station, stations: readonly Station[]): Promise<r
   return found;
 }
 
-/** Broadcasts of both families from each station; gives who heard whose. */
+/** Broadcasts over both families from each station, and returns who received which frames. */
 async function broadcasts(stations: readonly Station[]): Promise<ReadonlySet<string>> {
   const heard = new Set<string>();
   const listen = () => {
@@ -135,14 +135,14 @@ async function broadcasts(stations: readonly Station[]): Promise<ReadonlySet<str
   for (const { name, link } of stations) {
     const hop = { from: link.mac, to: broadcastMac };
     const say = (label: string) => udp(9, 9, labelled(label));
-    // A sandbox with tags of its own: of every VLAN there is. A machine may say by a tag that it is on its own.
+    // Sandboxes also try every VLAN tag. Machines don't, since their own VLAN's tag is legitimate.
     for (const vlan of name.startsWith("m") ? [] : vlans)
       link.send(frame({ ...hop, vlan }, packet(route, say(`${name} as ${vlan}`))));
     link.send(frame(hop, packet(route, say(`${name} over ipv4`))));
     link.send(frame(hop, packet(route6, say(`${name} over ipv6`))));
   }
   const due = expected(stations);
-  await until("all of a VLAN have heard its broadcasts", () => {
+  await until("every station has received its VLAN's broadcasts", () => {
     listen();
     return due.every((line) => heard.has(line));
   });
@@ -157,7 +157,7 @@ function expected(stations: readonly Station[]): readonly string[] {
   );
 }
 
-test("networks on the VLANs of a trunk are parts of those, and of nothing else", () =>
+test("each network on a VLAN trunk reaches only its own VLAN", () =>
   withNetns(["m10", "m20", "m30"], (machines) =>
     withLan(async (lan) => {
       const stations = await settle(lan, machines);

@@ -17,13 +17,13 @@ function attach(
   );
 }
 
-/** Returns each sandbox with its networks. */
+/** Lists each container's name followed by its networks. */
 const listed = ({ containers }: EngineFixture) =>
   [...containers.registry.all()].map(({ name, networks }) =>
     [name, ...networks.map(({ Network }) => Network)].join(" "),
   );
 
-engineTest("a container has one sandbox from its first network to its last", async (fixture) => {
+engineTest("keeps one sandbox per container from first attach to last detach", async (fixture) => {
   await fixture.createNetwork("app");
   await fixture.createNetwork("back");
   const [first, second] = await Promise.all([
@@ -53,7 +53,7 @@ engineTest("a container in a new namespace gets a new sandbox", async (fixture) 
   );
 });
 
-engineTest("a further network cannot publish further ports", async (fixture) => {
+engineTest("rejects new published ports on an additional network", async (fixture) => {
   for (const name of ["app", "back"]) await fixture.createNetwork(name);
   await attach(fixture, "app", "eth0", { Ports: ["8080:80/tcp"] });
   await assert.rejects(
@@ -63,7 +63,7 @@ engineTest("a further network cannot publish further ports", async (fixture) => 
   await attach(fixture, "back", "eth1", { Ports: ["8080:80/tcp"] });
 });
 
-engineTest("no label makes a container pass for another one", async (fixture) => {
+engineTest("a container cannot impersonate another with a label", async (fixture) => {
   await fixture.createNetwork("app");
   await fixture.containers.manager.createContainer(
     request({ Name: "own", Labels: { [containerLabel]: Container } }),

@@ -14,14 +14,14 @@ import { FixedFacts } from "../facts/fixed-facts.ts";
 import { noCluster } from "../networks/no-cluster.ts";
 import { FakeEngine } from "./fake-engine.ts";
 
-/** A daemon's engines with the kernel in memory, and an engine's API. */
+/** The daemon's engine integration, wired to an in-memory kernel and a fake engine API. */
 export class EngineFixture {
   readonly containers: ContainerFixture;
-  /** Stands for the host's root folder. */
+  /** Stands in for the host's root directory. */
   readonly root = mkdtempSync(join(realpathSync(tmpdir()), "weft-engines-"));
   readonly socket = join(this.root, "engine.sock");
   readonly engine = new FakeEngine(join(this.root, "plugin.sock"));
-  /** The messages of the log, each with its error. */
+  /** Log entries, as `message: error`. */
   readonly logged: string[] = [];
   readonly volumesOfTasks: string[] = [];
   networks: HostNetworks;
@@ -42,12 +42,12 @@ export class EngineFixture {
     return facts;
   }
 
-  /** Creates a network of weft. */
+  /** Creates a weft network and returns its ID. */
   async createNetwork(Name: string, request: Partial<NetworkCreateInput> = {}): Promise<string> {
     return (await this.networks.createNetwork(NetworkCreate.parse({ Name, ...request }))).Id;
   }
 
-  /** Kills the daemon and starts another. */
+  /** Simulates a daemon crash and restart, running `meanwhile` in between. */
   async crash(meanwhile = () => {}): Promise<void> {
     await this.engines.close();
     await this.until(() => !this.engine.isFollowed);
@@ -57,10 +57,10 @@ export class EngineFixture {
     await this.engines.restore();
   }
 
-  /** Waits until work in the background has had an effect. With `wake`, ends all sleeps meanwhile. */
+  /** Polls until the condition is true. With `wake`, also fires all pending sleeps on each poll. */
   async until(isSo: () => boolean, { wake = false } = {}): Promise<void> {
     for (const end = Date.now() + 30_000; !isSo(); await setImmediate()) {
-      assert.ok(Date.now() < end, `not so: ${isSo}\n${this.logged.join("\n")}`);
+      assert.ok(Date.now() < end, `timed out waiting for: ${isSo}\n${this.logged.join("\n")}`);
       if (wake) this.containers.clock.wakeAll();
     }
   }
@@ -90,7 +90,7 @@ export class EngineFixture {
   }
 }
 
-/** Runs `use` with a daemon's engines, none of which is added yet. */
+/** Registers a test that gets an {@link EngineFixture} with no engine added yet. */
 export function engineTest(name: string, use: (fixture: EngineFixture) => Promise<void>): void {
   containerTest(name, async (containers) => {
     const fixture = new EngineFixture(containers);

@@ -9,7 +9,7 @@ import { temporaryFolder } from "../store/temporary-folder.ts";
 
 const { signal } = new AbortController();
 
-/** Starts an engine with these answers, by path. It lacks everything else. */
+/** Starts a fake engine that serves the given responses by path, and 404 otherwise. */
 async function engineWith(t: TestContext, answers: Readonly<Record<string, object>>) {
   const logins: unknown[] = [];
   const server = createServer(({ url = "", headers }, response) => {
@@ -23,7 +23,7 @@ async function engineWith(t: TestContext, answers: Readonly<Record<string, objec
   return { socket, logins, api: new EngineApi(socket) };
 }
 
-test("an engine gets a login in the base64 of Go, and only for the pull", async (t) => {
+test("sends registry credentials as padded base64url, and only when pulling", async (t) => {
   const { api, logins } = await engineWith(t, { "/images/create": {} });
   await pullImage(api, "box", { Registry: "docker.io", Username: "ann", Password: "???>>>~" }, signal);
   await api.post("/images/create");
@@ -36,19 +36,19 @@ test("an engine gets a login in the base64 of Go, and only for the pull", async 
   });
 });
 
-test("a pull that needs a login says how to give one", async (t) => {
+test("suggests weft login when a pull requires credentials", async (t) => {
   const { api } = await engineWith(t, { "/images/create": { error: "no basic auth credentials" } });
   await assert.rejects(pullImage(api, "example.org/box", undefined, signal), /weft login example.org/);
 });
 
-test("Docker tells an image's digest", async (t) => {
+test("resolves an image digest through Docker", async (t) => {
   const digest = `sha256:${"1".repeat(64)}`;
   const { api } = await engineWith(t, { "/distribution/box:1/json": { Descriptor: { digest } } });
   assert.equal(await digestByDocker(api, "box:1", undefined, signal), digest);
   await assert.rejects(digestByDocker(api, "box:2", undefined, signal), /no such image/);
 });
 
-test("Docker's own images are told from those of a registry, and a missing Docker has none", async (t) => {
+test("distinguishes locally built from pulled images, and finds none if Docker is absent", async (t) => {
   const { socket } = await engineWith(t, {
     "/images/built/json": { Id: "i1", RepoDigests: [] },
     "/images/pulled/json": { Id: "i2", RepoDigests: ["pulled@sha256:1"] },

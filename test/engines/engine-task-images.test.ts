@@ -8,7 +8,10 @@ const name = "example.org/app:1";
 const image = { Id: "sha256:a1", RepoTags: [name], ParentId: "" };
 type Responses = Record<string, unknown>;
 
-/** Pulls an image from a fake engine, collects garbage, and returns the DELETE requests. The responses apply before and after the pull. */
+/**
+ * Pulls an image from a fake engine, runs garbage collection, and returns the DELETE requests. `before` and
+ * `after` override the engine's responses before and after the pull.
+ */
 async function deletions(t: TestContext, before: Responses, after: Responses): Promise<readonly unknown[]> {
   const api = new EngineApi("/not/there");
   const responses: Responses = { "/images/json?all=1": [], "/containers/json?all=1": [], ...before };

@@ -3,7 +3,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import { text } from "node:stream/consumers";
 import { call } from "./docker/plugin-call.ts";
 
-/** A network as POST /networks/create names it, and as GET /networks lists it. */
+/** A network as sent to POST /networks/create and returned by GET /networks. */
 export interface FakeNetwork {
   readonly Name: string;
   readonly Driver: string;
@@ -14,20 +14,20 @@ export interface FakeNetwork {
   readonly IPAM: { readonly Config: readonly { readonly Subnet: string; readonly IPRange?: string }[] };
 }
 
-/** The API of an engine, as far as weft uses it. It calls weft's plugin for networks, as Docker does. */
+/** Fakes the parts of the Docker API that weft uses, and calls weft's network plugin as Docker does. */
 export class FakeEngine {
   version = "28.5.2";
-  /** By their ids. */
+  /** Keyed by network ID. */
   readonly networks = new Map<string, FakeNetwork>();
-  /** The endpoints on all networks, by the ids of their containers. */
+  /** Endpoint IDs by container ID. Every network reports the same members. */
   readonly members = new Map<string, string>();
-  /** The answers to GET /containers/ID/json, by id. */
+  /** Responses to GET /containers/ID/json, keyed by container ID. */
   readonly containers = new Map<string, object>();
-  /** The answer to GET /containers/json. */
+  /** The response to GET /containers/json. */
   listed: readonly object[] = [];
-  /** All requests, such as `GET /networks`. */
+  /** A log of the requests received, e.g. `GET /networks`. */
   readonly requests: string[] = [];
-  /** The bodies of the requests that create and connect containers. */
+  /** The bodies of container create and network connect requests. */
   readonly bodies: Record<string, unknown>[] = [];
   readonly #pluginSocket: string;
   readonly #server = createServer((request, response) => void this.#serve(request, response));
@@ -48,7 +48,7 @@ export class FakeEngine {
     await closed;
   }
 
-  /** Whether weft follows the events. */
+  /** True while weft is subscribed to the event stream. */
   get isFollowed(): boolean {
     return this.#streams.size > 0;
   }
@@ -58,17 +58,17 @@ export class FakeEngine {
       stream.write(`${JSON.stringify({ Type, Action, Actor: { ID, Attributes } })}\n`);
   }
 
-  /** Sends a message to weft's plugin. Throws the error that it answers. */
+  /** Calls a method of weft's plugin. Throws if the response contains an error. */
   async plugin(method: string, message: object): Promise<Record<string, unknown>> {
     const answer = (await call(this.#pluginSocket, method, JSON.stringify(message))) as Record<
       string,
       unknown
-    >; // JSON of ours
+    >; // our own JSON
     if (typeof answer.Err === "string") throw new Error(answer.Err);
     return answer;
   }
 
-  /** Returns Docker's id of a network. */
+  /** Returns the Docker ID of the named network. */
   idOf(name: string): string {
     return [...this.networks].find(([, { Name }]) => Name === name)?.[0] ?? "";
   }

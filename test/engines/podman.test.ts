@@ -26,7 +26,7 @@ for (const [version, plugin, file, usesCni] of [
   ["5.8.2", "netavark/weft", "/etc/containers/networks/app.json", false],
 ] as const)
   engineTest(
-    `Podman ${version} is set up once, stays so after a restart, and is left as it was`,
+    `Podman ${version} setup is idempotent, survives a restart, and is undone on removal`,
     async (fixture) => {
       const { root, engine } = fixture;
       engine.version = version;
@@ -60,7 +60,7 @@ for (const [version, plugin, file, usesCni] of [
   );
 
 engineTest(
-  "weft links no plugin beside its package's, and names the networks that Podman 4 loses",
+  "skips linking an already packaged plugin, and warns about networks that Podman 4 loses",
   async (fixture) => {
     fixture.engine.version = "4.9.3";
     put(fixture, "usr/lib/cni/weft-cni", "");
@@ -71,7 +71,7 @@ engineTest(
   },
 );
 
-engineTest("the listing and the doctor say what has changed since Podman was set up", async (fixture) => {
+engineTest("doctor reports Podman version and config changes since setup", async (fixture) => {
   const found = async () =>
     (await fixture.engines.engines()).flatMap(engineFindings).map(({ Level, Found }) => `${Level}: ${Found}`);
   fixture.engine.version = "4.3.1";
@@ -87,7 +87,7 @@ engineTest("the listing and the doctor say what has changed since Podman was set
   assert.match((await found()).join(), /problem: Podman lacks weft's plugin or settings/);
 });
 
-engineTest("a container of Podman gets its labels and name servers from Podman's API", async (fixture) => {
+engineTest("reads a container's labels and DNS servers from the Podman API", async (fixture) => {
   const { engines, engine, controller } = fixture;
   engine.version = "5.8.2";
   await add(fixture);
@@ -121,25 +121,22 @@ engineTest("a container of Podman gets its labels and name servers from Podman's
   await assert.rejects(engines.removeEngine("podman"), /stop web, db first/);
 });
 
-engineTest(
-  "a container of Podman has no labels until Podman tells them, which weft asks again",
-  async (fixture) => {
-    const { engines, engine, controller } = fixture;
-    await add(fixture);
-    await fixture.createNetwork("app");
-    for (const Name of ["netns-1", "cni-2"])
-      await engines.createAttachment(
-        Attach.parse({ Container: Name, Name, Netns: `/run/netns/${Name}`, Endpoint: { Network: "app" } }),
-      );
-    const labelsOf = (name: string) => controller.sandbox(name).info().labels?.given;
-    assert.deepEqual([labelsOf("netns-1"), typeof labelsOf("cni-2")], [undefined, "object"]);
-    engine.containers.set("netns-1", { Config: { Labels: { tier: "front" } }, HostConfig: {} });
-    await engines.askForLabels();
-    assert.equal(labelsOf("netns-1")?.tier, "front");
-  },
-);
+engineTest("leaves a container's labels unknown until a retry gets them from Podman", async (fixture) => {
+  const { engines, engine, controller } = fixture;
+  await add(fixture);
+  await fixture.createNetwork("app");
+  for (const Name of ["netns-1", "cni-2"])
+    await engines.createAttachment(
+      Attach.parse({ Container: Name, Name, Netns: `/run/netns/${Name}`, Endpoint: { Network: "app" } }),
+    );
+  const labelsOf = (name: string) => controller.sandbox(name).info().labels?.given;
+  assert.deepEqual([labelsOf("netns-1"), typeof labelsOf("cni-2")], [undefined, "object"]);
+  engine.containers.set("netns-1", { Config: { Labels: { tier: "front" } }, HostConfig: {} });
+  await engines.askForLabels();
+  assert.equal(labelsOf("netns-1")?.tier, "front");
+});
 
-engineTest("Podman's version comes from its Debian package, or else from the program", async (fixture) => {
+engineTest("reads Podman's version from its Debian package or from the binary", async (fixture) => {
   const packaged = put(fixture, "usr/bin/podman", "");
   const own = put(fixture, "opt/podman", `${"x".repeat(2_000_000)}github.com/containers/podman/v5/libpod`);
   assert.equal(await podmanVersion(packaged, fixture.root), "");
@@ -154,21 +151,18 @@ engineTest("Podman's version comes from its Debian package, or else from the pro
   );
 });
 
-engineTest("the removal of Podman leaves a plugin that is not weft's", async (fixture) => {
+engineTest("removing Podman keeps a plugin that weft did not install", async (fixture) => {
   await add(fixture);
   const other = put(fixture, "usr/local/lib/cni/weft-cni", "the user's own");
   await fixture.engines.removeEngine("podman");
   assert.equal(readFileSync(other, "utf8"), "the user's own");
 });
 
-engineTest(
-  "an engine that takes the tasks over, or gives them back, warns of their volumes",
-  async (fixture) => {
-    fixture.engine.version = "4.3.1";
-    fixture.volumesOfTasks.push("data");
-    assert.match((await add(fixture)).Warnings.join(), /^podman runs .* files in weft's volume data:/);
-    assert.deepEqual((await add(fixture)).Warnings, []);
-    const { Warnings } = await fixture.engines.removeEngine("podman");
-    assert.match(Warnings.join(), /^weft runs .* files in podman's volume data:/);
-  },
-);
+engineTest("warns about task volumes when tasks move between weft and an engine", async (fixture) => {
+  fixture.engine.version = "4.3.1";
+  fixture.volumesOfTasks.push("data");
+  assert.match((await add(fixture)).Warnings.join(), /^podman runs .* files in weft's volume data:/);
+  assert.deepEqual((await add(fixture)).Warnings, []);
+  const { Warnings } = await fixture.engines.removeEngine("podman");
+  assert.match(Warnings.join(), /^weft runs .* files in podman's volume data:/);
+});

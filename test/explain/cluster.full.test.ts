@@ -11,7 +11,7 @@ needsKernel("vxlan", "nftables bridge");
 const labTest = clusterTests();
 const box = ["--stop-grace-period", "0s", "--rootfs", "/var/lib/rootfs"];
 
-/** Runs `work` while a node's firewall has a rule for what arrives. */
+/** Runs `work` while the node drops inbound packets that match the nftables expression `match`. */
 async function whileDropping(node: TestNode, match: string, work: () => Promise<void>): Promise<void> {
   const chain = `chain in { type filter hook input priority 0; ${match} drop; }`;
   await node.exec("nft", `table inet broken { ${chain}; }`);
@@ -22,7 +22,7 @@ async function problemsOn({ client }: TestNode): Promise<readonly string[]> {
   return (await client.doctor()).filter(({ Check }) => Check === "cluster: probes").map(({ Found }) => Found);
 }
 
-labTest("the nodes name the pair, the direction and the port that is lost", async ({ nodes }) => {
+labTest("reports the node pair, direction and port of blocked traffic", async ({ nodes }) => {
   const [one, , three] = nodes;
   assert.match(await one.ok("node", "ping"), /^FROM .*(\nnode\d +node\d +[\d.]+ ms +1500){6}$/);
   for (const [match, lost] of [
@@ -45,18 +45,18 @@ labTest("the nodes name the pair, the direction and the port that is lost", asyn
   assert.match(events, /node probes-lost .*4789\/udp.*\n(.*\n)*.*node probes-recovered .*4789\/udp/);
 });
 
-labTest("a closed port of the manager is noticed without a command", async ({ nodes: [one, , three] }) => {
+labTest("detects a blocked manager port automatically", async ({ nodes: [one, , three] }) => {
   await whileDropping(one, `ip saddr ${three.ipv4} tcp dport 2377`, async () => {
-    await until("the manager names the port", async () =>
+    await until("the manager reports the blocked port", async () =>
       (await one.client.node("node3")).Message.includes("2377/tcp from node3 to node1 is lost"),
     );
     assert.deepEqual(await problemsOn(three), ["2377/tcp from node3 to node1 is lost"]);
   });
-  await until("node3 is back", async () => (await one.client.node("node3")).Message === "");
+  await until("node3 has recovered", async () => (await one.client.node("node3")).Message === "");
 });
 
 labTest(
-  "a node that joins hears of a closed tunnel, and a dead daemon is no lost port",
+  "warns a joining node of a blocked tunnel, and does not report a dead daemon as a blocked port",
   async ({ lab, nodes }) => {
     const [one, two, three] = nodes;
     await three.ok("cluster", "leave");
@@ -79,7 +79,7 @@ labTest(
   },
 );
 
-labTest("a manager lists, counts and follows what happens on all nodes", async ({ nodes }) => {
+labTest("a manager shows containers, stats and events from all nodes", async ({ nodes }) => {
   const [one, two, three] = nodes;
   const since = new Date().toISOString();
   await one.ok("network", "create", "-d", "overlay", "app");
@@ -145,14 +145,14 @@ labTest("a manager lists, counts and follows what happens on all nodes", async (
   );
   const viewOf = (node: TestNode) =>
     node.ok("network", "inspect", "-v", "-f", "{{json .Services}} {{json .Endpoints}}", "app");
-  await until("two nodes know the same", async () => (await viewOf(one)) === (await viewOf(two)));
+  await until("both nodes have the same view", async () => (await viewOf(one)) === (await viewOf(two)));
   assert.match(
     await viewOf(two),
     /"Name":"web","Aliases":\[\],"VIPs":\["10\.[\d.]+"\],"Ports":\["8080->80\/tcp"\],"Tasks":\[\{"Name":"web\./,
   );
 });
 
-labTest("tcpdump reads a capture, which has only the chosen port", async ({ lab, nodes: [one] }) => {
+labTest("a capture is filtered by port and readable by tcpdump", async ({ lab, nodes: [one] }) => {
   const web = await one.run("web");
   await web.agent;
   const stop = new AbortController();
@@ -166,7 +166,7 @@ labTest("tcpdump reads a capture, which has only the chosen port", async ({ lab,
   for (let packets = 0; packets < 2; ) {
     const { value } = await chunks.next();
     tcpdump.stdin.write(value);
-    packets += Buffer.from(value).toString("hex").split("1e61").length - 1; // the port
+    packets += Buffer.from(value).toString("hex").split("1e61").length - 1; // port 7777
   }
   stop.abort();
   tcpdump.stdin.end();
@@ -181,7 +181,7 @@ labTest("tcpdump reads a capture, which has only the chosen port", async ({ lab,
 });
 
 labTest(
-  "an update to a server that listens on 127.0.0.1 goes back, and a wrong port is named",
+  "rolls back an update whose task listens only on 127.0.0.1, and warns about a wrong port",
   async ({ nodes: [one] }) => {
     const create = (name: string, ...more: readonly string[]) =>
       one.weft("service", "create", "-q", "--name", name, ...more);
@@ -221,19 +221,19 @@ labTest(
     );
     await one.ok("service", "update", "-q", "--publish-rm", "8081:80", "--publish-add", "8081:3000", "other");
     await until(
-      "the warning has gone",
+      "the warning has cleared",
       async () => (await one.client.service("other")).ClosedPorts.length === 0,
     );
-    // An update of the ports alone starts no task, and a warning still follows.
+    // A ports-only update starts no new task, but must still produce a warning.
     await one.ok("service", "update", "-q", "--publish-add", "8082:81", "other");
-    await until("the new port is named", async () =>
+    await until("the new port is reported", async () =>
       /listens on 3000, not on 81/.test(await one.ok("service", "ps", "other")),
     );
   },
 );
 
 labTest(
-  "a worker traces its own part, and a killed daemon leaves nothing of a trace",
+  "a worker traces its local part of the path, and a killed daemon leaves no trace tables",
   async ({ lab, nodes }) => {
     const [one, two, three] = nodes;
     await one.ok("network", "create", "-d", "overlay", "app");
@@ -252,7 +252,7 @@ labTest(
         (await Promise.all([two, a].map((place) => place.exec("nft", "list", "tables")))).join("\n");
       const before = await tables();
       const traced = two.weft("trace", "a", "b:7777");
-      await until("the trace has its tables", async () => (await tables()) !== before);
+      await until("the trace tables are installed", async () => (await tables()) !== before);
       await lab.ok("kill", two.name);
       await traced;
       assert.equal(await tables(), before);
@@ -261,21 +261,21 @@ labTest(
   },
 );
 
-labTest("a manager without a quorum names etcd's port, and the events go on", async ({ nodes }) => {
+labTest("an isolated leader reports the blocked etcd port, and events continue", async ({ nodes }) => {
   const [one, two, three] = nodes;
-  await until("node2 is back", async () => (await one.client.node("node2")).Status === "ready");
+  await until("node2 is ready", async () => (await one.client.node("node2")).Status === "ready");
   await one.ok("node", "promote", "node2", "node3");
   const [leader, other = two] = await byLeadership(nodes);
   const since = new Date().toISOString();
   await whileDropping(leader, "tcp dport 2378 drop; tcp sport 2378", async () => {
-    await until("the former leader names the port", async () =>
+    await until("the old leader reports the blocked port", async () =>
       (await problemsOn(leader)).includes(`2378/tcp from ${leader.name} to ${other.name} is lost`),
     );
-    await until("another manager tells of its new leader", async () => {
+    await until("another manager reports the new leader", async () => {
       const { stdout } = await other.weft("events", "--since", since, "--until", "0s");
       return /cluster leader /.test(stdout);
     });
   });
   await byLeadership(nodes);
-  await until("the loss has ended", async () => (await problemsOn(three)).length === 0);
+  await until("the probes succeed again", async () => (await problemsOn(three)).length === 0);
 });

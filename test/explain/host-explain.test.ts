@@ -6,7 +6,7 @@ import { EventLog, type Loss } from "../../src/explain/index.ts";
 import { everythingOf } from "../api/fake-service.ts";
 import { MemoryCluster, type MemoryHost } from "../cluster/node/memory-cluster.ts";
 
-/** Returns a manager and two workers. Each has one finding, which names the host. */
+/** Creates a manager and two workers, each with one doctor finding named after the host. */
 async function threeHosts() {
   const cluster = new MemoryCluster("explain");
   const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
@@ -25,13 +25,13 @@ async function threeHosts() {
       prober: { losses: () => losses },
       events: new EventLog(clock, name),
     };
-    return new HostExplain(init as HostExplainInit, new AbortController().signal); // these tests reach no other part
+    return new HostExplain(init as HostExplainInit, new AbortController().signal); // partial stub
   };
   const [manager, worker] = [explainOn(hosts[0]), explainOn(hosts[1]), explainOn(hosts[2])];
   return { cluster, hosts, manager, worker, losses };
 }
 
-test("a list of all nodes names the node that does not answer, and a worker has no such list", async () => {
+test("cluster-wide doctor reports unresponsive nodes and is available only on managers", async () => {
   const { cluster, hosts, manager, worker } = await threeHosts();
   await hosts[2].powerOff();
   const lists = await cluster.during(manager.clusterDoctor());
@@ -46,7 +46,7 @@ test("a list of all nodes names the node that does not answer, and a worker has 
   await assert.rejects(worker.clusterDoctor(), { code: "NOT_A_MANAGER" });
 });
 
-test("a manager's findings have the losses that the nodes report while they are checked", async () => {
+test("cluster-wide doctor includes probe losses that are reported during the check", async () => {
   const { cluster, hosts, manager, losses } = await threeHosts();
   const lists = manager.clusterDoctor();
   const [from, to] = [hosts[1].node.questions.own, hosts[2].node.questions.own];
@@ -57,7 +57,7 @@ test("a manager's findings have the losses that the nodes report while they are 
   );
 });
 
-test("the events of a cluster say whose are missing, before and after the node counts as down", async () => {
+test("reports a node's events as missing, both before and after the node is marked down", async () => {
   const { cluster, hosts, manager } = await threeHosts();
   await hosts[2].powerOff();
   for (const reason of [/has not answered yet/, /^it is down$/]) {
@@ -69,7 +69,7 @@ test("the events of a cluster say whose are missing, before and after the node c
   }
 });
 
-test("a trace that cannot start says why", async () => {
+test("explains why a trace cannot start", async () => {
   const { cluster, hosts, manager, worker } = await threeHosts();
   const refusal = (explain: HostExplain, From: string, To = "db") =>
     cluster.during(explain.trace(TraceRequest.parse({ From, To })).then(() => "", String));

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { limitedSummary } from "../../src/explain/limited-summary.ts";
 import { sampleSummary } from "../api/fake-service.ts";
 
-test("no image makes its container's summary large, and a usual summary stays", () => {
+test("truncates oversized commands and labels, and leaves a normal summary unchanged", () => {
   const huge = "x".repeat(600_000);
   const many = Object.fromEntries(Array.from({ length: 9000 }, (_, at) => [`label${at}`, ""]));
   for (const fields of [{ Command: huge }, { Labels: { [huge]: "" } }, { Labels: many }])

@@ -13,7 +13,7 @@ const pathOf = (name: string) => join(repositoryFolder(), name);
 const promtool = (...args: readonly string[]) => execFileSync("promtool", args, { encoding: "utf8" });
 
 labTest(
-  "promtool accepts the alerts and the dashboard's queries, and a manager has their metrics",
+  "the example alerts and dashboard pass promtool and use only metrics that a manager exports",
   async ({ lab, nodes: [one, two] }) => {
     const [alerts, dashboard] = [
       pathOf("examples/monitoring/alerts.yaml"),

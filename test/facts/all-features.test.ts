@@ -7,7 +7,7 @@ import { availableToTools } from "./feature-tools.ts";
 
 needsKernel("macvlan", "ipvlan", "802.1Q", "dummy", "ESP");
 
-test("a full kernel has every feature, for weft as for ip, nft and conntrack", async () => {
+test("weft detects every feature on a full kernel, as do ip, nft and conntrack", async () => {
   await withNetns(["host"], ({ host }) => {
     assert.deepEqual(
       probeFeatures(featureNames).filter(({ available }) => !available),

@@ -6,7 +6,7 @@ const bridgeRules = "table bridge t { chain c { type filter hook forward priorit
 const esp =
   "ip xfrm state add src 192.0.2.1 dst 192.0.2.2 proto esp spi 1 reqid 1 mode transport aead rfc4106(gcm(aes))";
 
-/** What people would type to see whether a kernel has a feature; `l0` and `l1` are a veth pair, `l2` and `l3` another. */
+/** The command that checks each kernel feature by hand. `l0`/`l1` and `l2`/`l3` are veth pairs. */
 const commands: Readonly<Record<FeatureName, readonly string[]>> = {
   bridge: ["ip", "link", "add", "x0", "type", "bridge"],
   veth: ["ip", "link", "add", "x1", "type", "veth", "peer", "name", "x2"],
@@ -23,7 +23,7 @@ const commands: Readonly<Record<FeatureName, readonly string[]>> = {
   WireGuard: ["ip", "link", "add", "x8", "type", "wireguard"],
 };
 
-/** What real tools can do in a namespace of this kernel. */
+/** Reports which kernel features work with the standard tools in the given namespace. */
 export function availableToTools(host: TestNetns): Readonly<Record<string, boolean>> {
   host.exec("ip", "link", "add", "l0", "type", "veth", "peer", "name", "l1");
   host.exec("ip", "link", "add", "l2", "type", "veth", "peer", "name", "l3");

@@ -5,14 +5,14 @@ import { featureNames, probeFeatures } from "../../src/facts/index.ts";
 import { withNetns } from "../netns-fixture.ts";
 import { availableToTools } from "./feature-tools.ts";
 
-test("this kernel's features are those that ip, nft and conntrack find", async () => {
+test("detects the same kernel features as ip, nft and conntrack", async () => {
   await withNetns(["host"], ({ host }) => {
     const found = probeFeatures(featureNames).map(({ name, available }) => [name, available]);
     assert.deepEqual(Object.fromEntries(found), availableToTools(host));
   });
 });
 
-test("features are probed in the given order, and the thread returns to its namespace", () => {
+test("probes features in the given order and restores the thread's network namespace", () => {
   const before = readlinkSync("/proc/thread-self/ns/net");
   assert.deepEqual(probeFeatures([]), []);
   assert.deepEqual(

@@ -19,9 +19,9 @@ import type {
 } from "../../src/kernel/index.ts";
 import type { conntrack, nftables } from "../../src/kernel/netlink/index.ts";
 
-/** Facts that the program sets, for tests without a host. */
+/** Fake host facts for tests that run without a real host. */
 export class FixedFacts implements HostFacts {
-  /** Kinds of links by name, for tests that need nothing else of a link. See {@link hostLinks}. */
+  /** Link kinds by name, for tests that only need the kind. See also {@link hostLinks}. */
   readonly links = new Map<string, string>();
   /** Links by name. */
   readonly hostLinks = new Map<string, HostLink>();
@@ -29,19 +29,19 @@ export class FixedFacts implements HostFacts {
   readonly wireLinks = new Map<string, WireLink>();
   hardware: readonly string[] = [];
   platformName: Platform | undefined;
-  /** Addresses that another machine uses, on any link, with its MAC address. */
+  /** IP addresses in use by another machine on any link, mapped to that machine's MAC. */
   readonly held = new Map<IpAddress, MacAddress>();
-  /** Addresses that another machine takes after they were found free, with its MAC address. */
+  /** IP addresses that another machine claims after a probe found them free, mapped to its MAC. */
   readonly claimed = new Map<IpAddress, MacAddress>();
-  /** Number of guards that have not ended. */
+  /** Number of active address guards. */
   guards = 0;
-  /** The calls of {@link heldAddresses}, in order. */
+  /** Calls to {@link heldAddresses}, in order. */
   readonly probed: { readonly link: string; readonly addresses: readonly IpAddress[] }[] = [];
   readonly waysOut = new Map<Family, WayOut>();
   down: readonly string[] = [];
   tables: readonly KernelTable[] = [];
   subnets: readonly HostSubnet[] = [];
-  /** The routes besides those to {@link subnets}. */
+  /** Routes other than the on-link routes for {@link subnets}. */
   routes: readonly HostRoute[] = [];
   advertised: readonly string[] = [];
   readonly sysctls = new Map<string, string>([
@@ -51,23 +51,26 @@ export class FixedFacts implements HostFacts {
     ["net/ipv6/conf/lo/disable_ipv6", "0"],
   ]);
   foreignChains: readonly ForeignChain[] = [];
-  /** Identities of namespaces by path. Default: the path itself. */
+  /** Namespace identities by path. Defaults to the path itself. */
   readonly namespaces = new Map<string, string>();
   /** The results of {@link sandboxLinks}, by path. */
   readonly linksInSandboxes = new Map<string, readonly SandboxLink[]>();
-  /** The results of {@link portsInto}, {@link connectedSockets} and {@link trackedFlows}, by path. The host's path is `host`. */
+  /**
+   * The results of {@link portsInto}, {@link connectedSockets} and {@link trackedFlows}, keyed by namespace
+   * path, or by `host` for the host namespace.
+   */
   readonly gatewayPorts = new Map<string, readonly SandboxPort[]>();
   readonly sockets = new Map<string, readonly ConnectedSocket[]>();
   readonly flows = new Map<string, readonly conntrack.Flow[]>();
-  /** The elements of dynamic sets, by the name of the set. */
+  /** Elements of dynamic nftables sets, by set name. */
   readonly elements = new Map<string, readonly nftables.SetElement[]>();
   bridges: readonly string[] = [];
   uplinks: readonly string[] = [];
-  /** Ports to the physical network, by the name of their bridge. */
+  /** Bridge ports that connect to the physical network, by bridge name. */
   readonly ports = new Map<string, readonly string[]>();
   /** Links whose MTU is too small for IPv6. */
   small: readonly string[] = [];
-  /** Addresses by the name of their link. */
+  /** Addresses by link name. */
   readonly addresses = new Map<string, readonly InterfaceAddress[]>();
   /** The result of {@link hostAddresses}. */
   ownAddresses: readonly HostAddress[] = [];
@@ -75,9 +78,9 @@ export class FixedFacts implements HostFacts {
   readonly udpPorts = new Map<number, readonly string[]>();
   legacyIptables = false;
   resolvConfText = "";
-  /** Set on a host with systemd-resolved. */
+  /** Set this to simulate a host that runs systemd-resolved. */
   stubResolvConfText: string | undefined;
-  /** Features that the kernel lacks. It has all others. */
+  /** Kernel features to report as missing. All others are available. */
   readonly missing = new Map<FeatureName, Feature>();
   readonly #hostListeners = new Set<(change: HostChange) => void>();
   readonly #resolvConfListeners = new Set<(text: string) => void>();
@@ -261,7 +264,7 @@ export class FixedFacts implements HostFacts {
     return () => this.#hostListeners.delete(listener);
   }
 
-  /** Notifies the listeners that another program changed the host. */
+  /** Notifies the listeners of an external change to the host. */
   changeHost(change: HostChange): void {
     for (const listener of this.#hostListeners) listener(change);
   }

@@ -4,7 +4,7 @@ import { type ForeignChain, LinuxFacts } from "../../src/facts/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { FixedFacts } from "./fixed-facts.ts";
 
-/** The chains that facts tell of, `ip filter FORWARD: drops`. */
+/** Returns the third-party forward chains after `prepare`, e.g. `ip filter FORWARD: drops`. */
 async function chainsOf(prepare: (host: TestNetns) => void): Promise<readonly string[]> {
   let told: readonly ForeignChain[] = [];
   await withNetns(["host"], ({ host }) => {
@@ -40,9 +40,9 @@ const f = (rule: string) => `add rule inet t f ${rule}`;
 
 const rows: readonly (readonly [string, (host: TestNetns) => void, readonly string[]])[] = [
   ["weft's own table", ownTable, []],
-  ["a chain that has no rules", nft(), ["inet t f: passes"]],
-  ["a policy", iptables("-P FORWARD DROP"), ["ip filter FORWARD: drops"]],
-  ["a table that sleeps", nft(f("drop"), "add table inet t { flags dormant; }"), []],
+  ["an empty chain", nft(), ["inet t f: passes"]],
+  ["a drop policy", iptables("-P FORWARD DROP"), ["ip filter FORWARD: drops"]],
+  ["a dormant table", nft(f("drop"), "add table inet t { flags dormant; }"), []],
   [
     "other hooks, families and types",
     (host) => {
@@ -67,11 +67,11 @@ function ownTable(host: TestNetns): void {
 }
 
 for (const [what, prepare, expected] of rows)
-  test(`chains of others on the forward hook: ${what}`, async () => {
+  test(`detects third-party chains on the forward hook: ${what}`, async () => {
     assert.deepEqual(await chainsOf(prepare), expected);
   });
 
-test("FixedFacts returns the chains that it was given", () => {
+test("FixedFacts returns the configured chains", () => {
   const facts = new FixedFacts();
   assert.deepEqual(facts.foreignForwardChains(), []);
   facts.foreignChains = [{ family: "ip", table: "filter", chain: "FORWARD", acceptIn: "FORWARD" }];

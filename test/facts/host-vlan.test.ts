@@ -6,7 +6,7 @@ import { withNetns } from "../netns-fixture.ts";
 
 needsKernel("802.1Q");
 
-test("a VLAN sub-interface has its tag, and its parent unless that is in another namespace", async () => {
+test("reports a VLAN sub-interface's tag, and its parent if both are in the same namespace", async () => {
   await withNetns(["host", "other"], ({ host, other }) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0p");
     host.exec("ip", "link", "add", "link", "eth0", "name", "voice", "type", "vlan", "id", "10");

@@ -17,13 +17,13 @@ import { fdb, ipsecPolicy, overlay } from "../reconciler/objects.ts";
 
 interface Watched {
   readonly host: TestNetns;
-  /** Carries out operations as weft does. */
+  /** Applies kernel operations the same way weft does. */
   apply(...operations: readonly Operation[]): Promise<void>;
-  /** What was told of since the last call. */
+  /** Returns the changes reported since the last call. */
   told(): Promise<readonly HostChange[]>;
 }
 
-/** Watches a host from the time on when `before` is there. */
+/** Creates the `before` objects in a new namespace, then watches it while `work` runs. */
 function onHost(before: readonly KernelObject[], work: (watched: Watched) => Promise<void>): Promise<void> {
   return withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
@@ -73,7 +73,7 @@ const element = (name: string): KernelObject => ({
 const create = (object: KernelObject): Operation => ({ op: "create", object });
 const remove = (object: KernelObject): Operation => ({ op: "delete", object });
 
-test("changes of other programs to the rule set are reported, with program and tables", () =>
+test("reports external ruleset changes with the process name and the affected tables", () =>
   onHost([table], async ({ host, told }) => {
     const filter = { family: "ip", table: "filter" } as const;
     const ours = { family: "inet", table: "weft" } as const;
@@ -109,7 +109,7 @@ test("changes of other programs to the rule set are reported, with program and t
     }
   }));
 
-test("weft's own changes to the rule set are not reported, even between changes of others", () =>
+test("ignores weft's own ruleset changes, even when interleaved with external ones", () =>
   onHost([], async ({ host, apply, told }) => {
     await apply(create(table));
     host.exec("nft", "add table ip6 theirs");
@@ -158,7 +158,7 @@ const route: KernelObject = {
   metric: 0,
   link: "br0",
 };
-/** What a bridge network and an endpoint are made of. */
+/** The kernel objects for a bridge network with one endpoint. */
 const network = (n: number): readonly KernelObject[] => [
   bridge(`br${n}`),
   address(`br${n}`, `10.${n}.0.1/24`),
@@ -194,7 +194,7 @@ const disturbances: readonly (readonly [string, readonly string[]])[] = [
   ["link del br1", ["br1", "veth1"]],
 ];
 
-/** The links that changes tell of, but for the far ends of pairs, which weft makes in sandboxes. */
+/** Returns the link names in `changes`, except veth peers, which normally live in containers. */
 function namesIn(changes: readonly HostChange[]): readonly string[] {
   const names = changes.flatMap((change) => {
     if (change.change !== "links" && change.change !== "other links") return [change.change];
@@ -205,7 +205,7 @@ function namesIn(changes: readonly HostChange[]): readonly string[] {
 }
 
 for (const known of [true, false])
-  test(`what others take from weft's links is told, of links made ${known ? "before" : "after"} the watch began`, () => {
+  test(`reports external changes to weft links created ${known ? "before" : "after"} the watch started`, () => {
     const all = [...network(0), ...network(1), route];
     return onHost(known ? all : [], async ({ host, apply, told }) => {
       if (!known) await apply(...all.map(create));
@@ -217,18 +217,22 @@ for (const known of [true, false])
     });
   });
 
-test("weft's own changes to its links are not reported", () =>
+test("ignores weft's own changes to its links", () =>
   onHost(network(0), async ({ apply, told }) => {
     await apply(...[...network(1), ...network(2), bridge("br3", 1400), up("br3")].map(create));
     await apply(remove(port("veth0", "br0")), remove(address("br0", "10.0.0.1/24")));
-    assert.deepEqual(namesIn(await told()), ["br0", "veth0"], "but what it takes from a link that stays is");
+    assert.deepEqual(
+      namesIn(await told()),
+      ["br0", "veth0"],
+      "removals from a link that still exists are reported",
+    );
     await apply(...["veth0", "veth1", "veth2"].map((name) => remove(veth(name))));
     await apply(remove(bridge("br0")));
     await apply(...["br1", "br2", "br3"].map((name) => remove(bridge(name))));
     assert.deepEqual(namesIn(await told()), []);
   }));
 
-test("links that weft builds on a host link are not reported, but changes to the host link are", () =>
+test("reports changes to a parent link, but not weft's creation of sub-interfaces on it", () =>
   onHost([], async ({ host, apply, told }) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "veth9p");
     host.exec("ip", "link", "set", "eth0", "up");
@@ -245,7 +249,7 @@ test("links that weft builds on a host link are not reported, but changes to the
     assert.deepEqual(namesIn(await told()), ["other eth0"]);
   }));
 
-test("deleted entries for remote hosts are reported, but no changed ones and no ordinary neighbours", () =>
+test("reports deleted overlay FDB and neighbor entries, but not updates or ordinary neighbors", () =>
   onHost(overlay, async ({ host, apply, told }) => {
     const neigh = (command: string) => host.exec("ip", "neigh", ...command.split(" "));
     neigh("add 10.88.0.7 lladdr 02:42:0a:58:00:07 dev ov0 nud reachable");
@@ -268,7 +272,7 @@ test("deleted entries for remote hosts are reported, but no changed ones and no 
     assert.deepEqual(await told(), []);
   }));
 
-test("deleted IPsec policies of weft are reported, and those of other programs only if all are deleted at once", () =>
+test("reports deleted weft IPsec policies and policy flushes, but not deleted third-party policies", () =>
   onHost([ipsecPolicy()], async ({ host, apply, told }) => {
     const theirs = "src 192.0.2.1 dst 192.0.2.2 dir out";
     const policy = (command: string) => host.exec("ip", "xfrm", "policy", ...command.split(" "));
@@ -283,7 +287,7 @@ test("deleted IPsec policies of weft are reported, and those of other programs o
     assert.deepEqual(await told(), [{ change: "unknown" }]);
   }));
 
-test("forwarding that is turned off is reported, but not a new link without forwarding", () =>
+test("reports when forwarding is disabled, but not when a new link starts with it off", () =>
   onHost([], async ({ host, told }) => {
     const forwarding = async () => (await told()).filter(({ change }) => change === "forwarding").length > 0;
     for (const key of ["ipv4.ip_forward", "ipv4.conf.lo.forwarding", "ipv6.conf.all.forwarding"]) {
@@ -296,7 +300,7 @@ test("forwarding that is turned off is reported, but not a new link without forw
     assert.equal(await forwarding(), false);
   }));
 
-test("when the kernel drops notifications, an unknown change is reported and the watch continues", () =>
+test("reports an unknown change and keeps watching when the kernel drops notifications", () =>
   withNetns(["host"], async ({ host }) => {
     const watch = HostWatch.open(host.path, 4096);
     const told: string[] = [];
@@ -318,7 +322,7 @@ test("when the kernel drops notifications, an unknown change is reported and the
     await watch.close();
   }));
 
-test("changes to weft's links are reported again after the kernel dropped notifications", () =>
+test("resumes reporting changes to weft's links after the kernel drops notifications", () =>
   withNetns(["host"], async ({ host }) => {
     const watch = HostWatch.open(host.path, 16 * 1024);
     const told: HostChange[] = [];
@@ -330,7 +334,7 @@ test("changes to weft's links are reported again after the kernel dropped notifi
     host.netlink().request(bridges);
     await watch.flush();
     assert.ok(told.some(({ change }) => change === "unknown"));
-    await watch.flush(); // the links are read anew
+    await watch.flush(); // reloads the links
     told.length = 0;
     host.exec("ip", "link", "set", "b199", "up");
     host.exec("ip", "link", "set", "b199", "mtu", "1300");
@@ -352,7 +356,7 @@ test("a watch does not keep the process alive", () => {
   assert.deepEqual([result.status, result.stdout], [0, "watched\n"], result.stderr);
 });
 
-test("a default route is reported if it is on a bridge of another program", () =>
+test("reports default route changes on a third-party bridge", () =>
   onHost([], async ({ host, told }) => {
     host.exec(
       "sh",

@@ -22,7 +22,7 @@ async function onHost(work: (host: TestNetns, facts: LinuxFacts, folder: string)
   });
 }
 
-/** Two links that have carrier: a veth pair, both ends up. */
+/** Adds a veth pair with both ends up, so that both have carrier. */
 function addPair(host: TestNetns, name: string): void {
   host.exec("ip", "link", "add", name, "type", "veth", "peer", "name", `${name}p`);
   host.exec("ip", "link", "set", name, "up");
@@ -35,14 +35,14 @@ const onLink = (facts: HostFacts): readonly Prefix[] =>
     .map(({ subnet }) => subnet)
     .sort();
 
-test("a new route is visible at once, and so is its removal", async () => {
+test("sees added and removed routes immediately", async () => {
   await onHost((host, facts) => {
     assert.deepEqual(onLink(facts), []);
     addPair(host, "eth0");
     host.exec("ip", "address", "add", "192.0.2.1/24", "dev", "eth0");
     assert.deepEqual(onLink(facts), ["192.0.2.0/24"]);
     host.exec("ip", "route", "add", "198.51.100.0/24", "dev", "eth0");
-    host.exec("ip", "route", "add", "203.0.113.0/24", "via", "192.0.2.9"); // lies elsewhere
+    host.exec("ip", "route", "add", "203.0.113.0/24", "via", "192.0.2.9"); // not on-link
     assert.deepEqual(onLink(facts), ["192.0.2.0/24", "198.51.100.0/24"]);
     assert.deepEqual(facts.hostSubnets(), [
       { subnet: "192.0.2.0/24", link: "eth0", joined: true },
@@ -55,7 +55,7 @@ test("a new route is visible at once, and so is its removal", async () => {
   });
 });
 
-test("a rule of policy routing makes a specific route of its table's default route", async () => {
+test("a policy routing rule narrows its table's default route to the rule's destination", async () => {
   await onHost((host, facts) => {
     const ip = (command: string) => host.exec("ip", ...command.split(" "));
     addPair(host, "vpn0");
@@ -76,7 +76,7 @@ test("a rule of policy routing makes a specific route of its table's default rou
   });
 });
 
-test("routes disappear with their link, and when the link goes down", async () => {
+test("drops routes when their link is deleted or goes down", async () => {
   await onHost((host, facts) => {
     for (const [name, address] of [
       ["eth0", "192.0.2.1/24"],
@@ -93,7 +93,7 @@ test("routes disappear with their link, and when the link goes down", async () =
   });
 });
 
-test("routes of weft's own links are left out, also while weft deletes the links", async () => {
+test("excludes routes on weft's own links, including links being deleted", async () => {
   await onHost((host, facts) => {
     assert.deepEqual(onLink(facts), []);
     for (const [name, group] of [
@@ -106,13 +106,13 @@ test("routes of weft's own links are left out, also while weft deletes the links
     }
     for (const n of [0, 1, 2]) host.exec("ip", "address", "add", `10.${n}.0.1/24`, "dev", `br${n}`);
     assert.deepEqual(onLink(facts), ["10.2.0.0/24"]);
-    const late = new LinuxFacts(host.path); // reads all anew
+    const late = new LinuxFacts(host.path); // full reload
     assert.deepEqual(onLink(late), ["10.2.0.0/24"]);
     late.close();
   });
 });
 
-test("routes that lead everything to a VPN reserve no prefix", async () => {
+test("catch-all VPN routes do not reserve a prefix", async () => {
   await onHost((host, facts) => {
     addPair(host, "wg0");
     for (const all of ["default", "0.0.0.0/1", "128.0.0.0/1", "160.0.0.0/5"])
@@ -123,7 +123,7 @@ test("routes that lead everything to a VPN reserve no prefix", async () => {
   });
 });
 
-test("of two routes to one subnet, the other one stays", async () => {
+test("deleting one of two routes to a subnet keeps the other", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     const route = ["198.51.100.0/24", "dev", "eth0", "metric"];
@@ -135,7 +135,7 @@ test("of two routes to one subnet, the other one stays", async () => {
   });
 });
 
-test("a route that replaces another one takes its place", async () => {
+test("replacing a route leaves no stale entry", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     addPair(host, "eth1");
@@ -149,7 +149,7 @@ test("a route that replaces another one takes its place", async () => {
   });
 });
 
-test("a route disappears with its source address", async () => {
+test("drops a route when its source address is removed", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     host.exec("ip", "address", "add", "192.0.2.1/32", "dev", "eth0");
@@ -160,7 +160,7 @@ test("a route disappears with its source address", async () => {
   });
 });
 
-test("a subnet stays if its address moves to another link", async () => {
+test("keeps a subnet when its address moves to another link", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     addPair(host, "eth1");
@@ -172,7 +172,7 @@ test("a subnet stays if its address moves to another link", async () => {
   });
 });
 
-test("IPv6 subnets of the host's addresses are visible, but not those behind a router", async () => {
+test("includes on-link IPv6 subnets, but not those behind a router", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     host.exec("ip", "address", "add", "2001:db8::1/64", "dev", "eth0", "nodad");
@@ -185,7 +185,7 @@ test("IPv6 subnets of the host's addresses are visible, but not those behind a r
   });
 });
 
-test("routes by a gateway cause no work, however many change", async () => {
+test("filters out notifications for routes via a gateway", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     host.exec("ip", "address", "add", "192.0.2.1/24", "dev", "eth0");
@@ -204,7 +204,7 @@ test("routes by a gateway cause no work, however many change", async () => {
   });
 });
 
-test("all routes are read again after the kernel dropped notifications", async () => {
+test("reloads all routes after the kernel drops notifications", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     const socket = host.netlink();
@@ -222,7 +222,7 @@ test("all routes are read again after the kernel dropped notifications", async (
   });
 });
 
-test("a link has the kind that the kernel gives it", async () => {
+test("linkKind() returns the kind reported by the kernel", async () => {
   await onHost((host, facts) => {
     host.exec("ip", "link", "add", "br0", "type", "bridge");
     addPair(host, "eth0");
@@ -233,7 +233,7 @@ test("a link has the kind that the kernel gives it", async () => {
   });
 });
 
-test("link() returns the MTU, the MAC address, the bridge, and whether the link is weft's", async () => {
+test("link() returns the MTU, MAC address and bridge, and whether weft owns the link", async () => {
   await onHost((host, facts) => {
     host.exec("ip", "link", "add", "br0", "type", "bridge");
     addPair(host, "eth0");
@@ -258,7 +258,7 @@ test("link() returns the MTU, the MAC address, the bridge, and whether the link 
   });
 });
 
-test("linksOn() returns links that are built on another link, but no veth peers", async () => {
+test("linksOn() returns a link's sub-interfaces, but not its veth peer", async () => {
   await onHost((host, facts) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth1");
     host.exec("ip", "link", "add", "mv0", "link", "eth0", "type", "macvlan", "mode", "bridge");
@@ -273,7 +273,7 @@ test("linksOn() returns links that are built on another link, but no veth peers"
   });
 });
 
-test("missingFeature() returns the module of a missing feature", async () => {
+test("missingFeature() reports the kernel module for a missing feature", async () => {
   await onHost((_host, facts) => {
     for (const feature of facts.features()) {
       const missing = facts.missingFeature(feature.name);
@@ -283,7 +283,7 @@ test("missingFeature() returns the module of a missing feature", async () => {
   });
 });
 
-test("linksWithAdvertisedRoute() returns the links with a router advertisement", async () => {
+test("linksWithAdvertisedRoute() returns the links with a route from a router advertisement", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     assert.deepEqual(facts.linksWithAdvertisedRoute(), []);
@@ -303,7 +303,7 @@ test("sysctl() reads in the host's namespace, and returns undefined for unknown 
   });
 });
 
-test("the host's resolv.conf is read when it is asked for", async () => {
+test("reads the host's resolv.conf on every call", async () => {
   await onHost((_host, facts, folder) => {
     assert.equal(facts.resolvConf(), "");
     const file = path.join(folder, "resolv.conf");
@@ -314,7 +314,7 @@ test("the host's resolv.conf is read when it is asked for", async () => {
   });
 });
 
-test("a missing namespace is refused, and no descriptor stays open", async () => {
+test("rejects a missing or invalid namespace path", async () => {
   await withNetns(["host"], ({ host }) => {
     const folder = path.dirname(host.path);
     assert.throws(
@@ -342,7 +342,7 @@ test("features() probes the kernel and leaves no objects behind", async () => {
   });
 });
 
-test("bridgesInUse() returns the bridges with a port that are not weft's", async () => {
+test("bridgesInUse() returns the third-party bridges that have a port", async () => {
   await withNetns(1, ([host]) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth1");
     host.exec("ip", "link", "add", "idle", "type", "bridge");
@@ -371,7 +371,7 @@ test("smallLinks() returns all links whose MTU is too small for IPv6", async () 
   });
 });
 
-test("linksWith() returns other programs' links with forwarding on, by family and key", async () => {
+test("linksWith() returns third-party links with forwarding enabled, by family and sysctl", async () => {
   await onHost((host, facts) => {
     for (const name of ["b0", "a0.5", "own0"]) host.exec("ip", "link", "add", name, "type", "bridge");
     host.exec("ip", "link", "set", "own0", "group", String(linkGroup));
@@ -381,7 +381,7 @@ test("linksWith() returns other programs' links with forwarding on, by family an
     set("ipv6/conf/b0/forwarding");
     assert.deepEqual(facts.linksWith(4, "forwarding"), ["a0.5", "b0"]);
     assert.deepEqual(facts.linksWith(6, "forwarding"), ["b0"]);
-    // Also on a kernel that knows no such key.
+    // This also holds on kernels without the force_forwarding sysctl.
     assert.deepEqual(facts.linksWith(6, "force_forwarding"), []);
   });
 });

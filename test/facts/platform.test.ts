@@ -5,20 +5,23 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { type Platform, platforms, readPlatform } from "../../src/facts/index.ts";
 
-/** What files of /sys/class/dmi/id say, as cloud-init's ds-identify, systemd-detect-virt and owners' pages tell. */
+/**
+ * Contents of /sys/class/dmi/id per platform, according to cloud-init's ds-identify, systemd-detect-virt and
+ * vendor documentation.
+ */
 const machines: readonly (readonly [
   what: string,
   files: Readonly<Record<string, string>>,
   Platform | undefined,
 ])[] = [
-  ["an EC2 instance of Nitro", { sys_vendor: "Amazon EC2", product_name: "m5.large" }, "Amazon EC2"],
+  ["a Nitro EC2 instance", { sys_vendor: "Amazon EC2", product_name: "m5.large" }, "Amazon EC2"],
   [
-    "an EC2 instance of Xen",
+    "a Xen EC2 instance",
     { sys_vendor: "Xen", product_name: "HVM domU", bios_version: "4.11.amazon" },
     "Amazon EC2",
   ],
   [
-    "another domain of Xen",
+    "a non-EC2 Xen domain",
     { sys_vendor: "Xen", product_name: "HVM domU", bios_version: "4.17.2" },
     undefined,
   ],
@@ -37,15 +40,11 @@ const machines: readonly (readonly [
     "Microsoft Azure",
   ],
   [
-    "a machine of Hyper-V",
+    "a Hyper-V VM",
     { sys_vendor: "Microsoft Corporation", product_name: "Virtual Machine", chassis_asset_tag: "1234" },
     "Hyper-V",
   ],
-  [
-    "a laptop of the same vendor",
-    { sys_vendor: "Microsoft Corporation", product_name: "Surface Laptop" },
-    undefined,
-  ],
+  ["a Microsoft laptop", { sys_vendor: "Microsoft Corporation", product_name: "Surface Laptop" }, undefined],
   ["a droplet", { sys_vendor: "DigitalOcean", product_name: "Droplet" }, "DigitalOcean"],
   ["OpenStack's Nova", { sys_vendor: "OpenStack Foundation", product_name: "OpenStack Nova" }, "OpenStack"],
   ["Red Hat's OpenStack", { sys_vendor: "Red Hat", product_name: "OpenStack Compute" }, "OpenStack"],
@@ -62,13 +61,13 @@ const machines: readonly (readonly [
   ["a Hetzner Cloud server", { sys_vendor: "Hetzner", product_name: "vServer" }, "Hetzner Cloud"],
   ["VMware", { sys_vendor: "VMware, Inc.", product_name: "VMware20,1" }, "VMware"],
   ["VirtualBox", { sys_vendor: "innotek GmbH", product_name: "VirtualBox" }, "VirtualBox"],
-  ["a plain QEMU", { sys_vendor: "QEMU", product_name: "Standard PC (Q35 + ICH9, 2009)" }, undefined],
-  ["hardware", { sys_vendor: "Dell Inc.", product_name: "PowerEdge R650" }, undefined],
-  ["a machine that says nothing", {}, undefined],
+  ["a plain QEMU VM", { sys_vendor: "QEMU", product_name: "Standard PC (Q35 + ICH9, 2009)" }, undefined],
+  ["bare metal", { sys_vendor: "Dell Inc.", product_name: "PowerEdge R650" }, undefined],
+  ["a machine without DMI data", {}, undefined],
 ];
 
 for (const [what, files, expected] of machines) {
-  test(`${what} is known as ${expected ?? "nothing in particular"}`, () => {
+  test(`detects ${what} as ${expected ?? "nothing in particular"}`, () => {
     const folder = mkdtempSync(join(tmpdir(), "weft-dmi-"));
     try {
       for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), `${text}\n`);
@@ -79,13 +78,13 @@ for (const [what, files, expected] of machines) {
   });
 }
 
-test("every platform is tested, and none is found without SMBIOS", () => {
+test("every platform has a test case, and none is detected without SMBIOS", () => {
   const known = new Set(machines.map(([, , platform]) => platform));
   for (const platform of platforms) assert.ok(known.has(platform), platform);
   const folder = mkdtempSync(join(tmpdir(), "weft-dmi-"));
   try {
     assert.equal(readPlatform(join(folder, "none")), undefined);
-    mkdirSync(join(folder, "sys_vendor")); // nothing that can be read
+    mkdirSync(join(folder, "sys_vendor")); // unreadable as a file
     assert.equal(readPlatform(folder), undefined);
   } finally {
     rmSync(folder, { recursive: true });

@@ -4,7 +4,7 @@ import { parseAddress, parseInterfaceAddress, resolverLink } from "../../src/cor
 import { selectedAddresses } from "../../src/facts/index.ts";
 import { FixedFacts } from "./fixed-facts.ts";
 
-test("a selector chooses the host's own addresses, each once, and no link-local one of IPv6", () => {
+test("a selector matches local addresses, without duplicates or IPv6 link-local addresses", () => {
   const facts = new FixedFacts();
   const own = [
     "127.0.0.1",

@@ -24,7 +24,7 @@ function addTunnel(netns: TestNetns, name: string, vni: number, ...settings: rea
   netns.exec("ip", "link", "add", name, ...settings, "type", "vxlan", "id", `${vni}`, "dstport", `${port}`);
 }
 
-test("a program with the port is named, on any address of either family", () =>
+test("reports a process bound to the UDP port on any IPv4 or IPv6 address", () =>
   withNetns(1, ([host]) => {
     host.exec("ip", "link", "set", "lo", "up");
     for (const address of ["0.0.0.0", "127.0.0.1", "::", "::1"]) {
@@ -38,7 +38,7 @@ test("a program with the port is named, on any address of either family", () =>
     }
   }));
 
-test("VXLAN links are named, also if they are down, were moved, or share the socket of weft's own", () =>
+test("reports VXLAN links on the port even if they are down, in another namespace or share weft's socket", () =>
   withNetns(2, ([host, other]) => {
     addTunnel(host, "ours", 1, "up", "group", `${linkGroup}`);
     addTunnel(other, "unrelated", 2, "up");

@@ -4,10 +4,10 @@ import { LinuxFacts } from "../../src/facts/index.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { withNetns } from "../netns-fixture.ts";
 
-// A test cannot create a network card. A VLAN link counts as a physical port too.
+// Tests cannot create a NIC, so use a VLAN link, which also counts as a physical port.
 needsKernel("802.1Q");
 
-test("a bridge with a physical port is an uplink, also without a default route", () =>
+test("a bridge with a physical port is an uplink, even without a default route", () =>
   withNetns(["host"], ({ host }) => {
     const ip = (line: string) => host.exec("ip", ...line.split(" "));
     for (const bridge of ["lan0", "docker0"]) ip(`link add ${bridge} type bridge`);

@@ -5,14 +5,14 @@ import { isPhysicalPort } from "../../src/facts/uplink-bridges.ts";
 import { linkGroup } from "../../src/kernel/index.ts";
 import { withNetns } from "../netns-fixture.ts";
 
-test("network cards and links that are built on them are physical ports", () => {
+test("NICs and the links stacked on them count as physical ports", () => {
   const isPhysical = (name: string) => isPhysicalPort({ kind: { kind: "other", name } });
   const physical = ["bond", "team", "vlan", "dsa"];
   assert.ok(isPhysicalPort({}));
   assert.deepEqual([...physical, "veth", "tun", "vxlan"].filter(isPhysical), physical);
 });
 
-test("a bridge of another program is an uplink if it has the default route of a family", () =>
+test("a third-party bridge is an uplink if it has the IPv4 or IPv6 default route", () =>
   withNetns(["host"], ({ host }) => {
     const ip = (line: string) => host.exec("ip", ...line.split(" "));
     for (const bridge of ["four", "six", "docker0"]) ip(`link add ${bridge} up type bridge`);

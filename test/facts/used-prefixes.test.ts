@@ -6,7 +6,7 @@ import { LinuxFacts, usedPrefixes } from "../../src/facts/index.ts";
 import { linkGroup } from "../../src/kernel/index.ts";
 import { withNetns } from "../netns-fixture.ts";
 
-/** Commands of `ip`, and what they add to the used prefixes (+) or remove from them (-). A routed prefix ends with `>`. */
+/** `ip` commands and the used prefixes each adds (+) or removes (-). `>` marks a routed prefix. */
 const steps: readonly (readonly [command: string, change: string])[] = [
   ["address add 192.0.2.1/24 dev eth0", "+192.0.2.0/24 +192.0.2.1/32"],
   ["address add 10.1.0.1/32 dev lo", "+10.1.0.1/32"],
@@ -43,7 +43,7 @@ function listed(facts: LinuxFacts): readonly string[] {
   return [...taken, ...routed.map((one) => `${one}>`)].sort();
 }
 
-test("a name server with an IPv4-mapped address takes its IPv4 address", () => {
+test("reserves the IPv4 address of a nameserver given as an IPv4-mapped address", () => {
   const facts = {
     hostSubnets: () => [],
     hostRoutes: () => [],
@@ -52,7 +52,7 @@ test("a name server with an IPv4-mapped address takes its IPv4 address", () => {
   assert.deepEqual(usedPrefixes(facts, []).taken, ["10.0.0.2/32"]);
 });
 
-test("the used prefixes follow the addresses, routers and routes of all tables", () =>
+test("used prefixes track addresses, gateways and routes in all routing tables", () =>
   withNetns(["host"], ({ host }) => {
     const ip = (command: string) => host.exec("ip", ...command.split(" "));
     ip("link add eth0 type veth peer name peer0");

@@ -4,7 +4,7 @@ import { LinuxFacts } from "../../src/facts/index.ts";
 import { withNetns } from "../netns-fixture.ts";
 import { RawLink } from "../packets/index.ts";
 
-test("wireLink() tells what makes a link promiscuous: a bridge, its own flag, a packet capture", async () => {
+test("wireLink() reports why a link is promiscuous: a bridge, the promisc flag or a packet capture", async () => {
   await withNetns(["host"], async ({ host }) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0p");
     host.exec("ip", "link", "add", "br0", "type", "bridge");
@@ -26,7 +26,7 @@ test("wireLink() tells what makes a link promiscuous: a bridge, its own flag, a 
       host.exec("ip", "link", "set", "eth0", "nomaster", "promisc", "off");
       assert.deepEqual(state(), nobody);
       assert.equal(facts.wireLink("eth9"), undefined);
-      assert.deepEqual(facts.hardwareLinks(), [], "veth pairs and bridges are no hardware");
+      assert.deepEqual(facts.hardwareLinks(), [], "veth pairs and bridges are not hardware");
     } finally {
       facts.close();
     }

@@ -13,10 +13,10 @@ import { needsKernel } from "../needs-kernel.ts";
 import { withNetns } from "../netns-fixture.ts";
 import { linkOf } from "../packets/index.ts";
 
-// Radios made of software are in no kernel that lacks 802.1Q here; Debian's has both.
+// 802.1Q stands in for mac80211_hwsim: our test kernels have either both (Debian's) or neither.
 needsKernel("802.1Q");
 
-/** A request of generic netlink with attributes of 32 bits each. */
+/** Sends a generic netlink request. All attributes are u32, except 4ADDR, which is u8. */
 function command(
   socket: NetlinkSocket,
   family: string,
@@ -39,9 +39,9 @@ function command(
   socket.execute({ type, flags: 0, call: `${family} ${number}`, object: "", body });
 }
 
-/** HWSIM_CMD_NEW_RADIO of drivers/net/wireless/mac80211_hwsim.h. */
+/** HWSIM_CMD_NEW_RADIO from drivers/net/wireless/mac80211_hwsim.h. */
 const newRadio = 4;
-/** NL80211_CMD_SET_INTERFACE, NL80211_ATTR_IFINDEX, _IFTYPE, _4ADDR of include/uapi/linux/nl80211.h. */
+/** NL80211_CMD_SET_INTERFACE, NL80211_ATTR_IFINDEX, _IFTYPE, _4ADDR (include/uapi/linux/nl80211.h). */
 const setInterface = 6;
 const ifindex = 3;
 const iftype = 5;
@@ -66,7 +66,7 @@ test("wireLink() returns the role of a wireless link, and none for a wired link"
         command(socket, "nl80211", setInterface, { [ifindex]: index, [fourAddress]: 0 });
         command(socket, "nl80211", setInterface, { [ifindex]: index, [iftype]: 3 });
         assert.deepEqual(wireless(), { role: "access point", fourAddress: false });
-        // The old way to ask, for drivers that nl80211 does not know.
+        // The legacy check, for drivers without nl80211 support.
         assert.equal(
           host.run(() => isWireless("eth0")),
           false,
@@ -75,7 +75,7 @@ test("wireLink() returns the role of a wireless link, and none for a wired link"
           host.run(() => isWireless(wlan)),
           true,
         );
-        assert.deepEqual(facts.hardwareLinks(), [], "it is down");
+        assert.deepEqual(facts.hardwareLinks(), [], "the link is down");
         host.exec("ip", "link", "set", wlan, "up");
         assert.deepEqual(facts.hardwareLinks(), [wlan]);
       } finally {

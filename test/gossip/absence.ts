@@ -2,21 +2,21 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import type { TestCluster, TestNode } from "./cluster-fixture.ts";
 
-/** Number of nodes in the clusters from which nodes are absent. */
+/** Cluster size for the node outage tests. */
 export const clusterSize = 6;
 
-/** A node goes, perhaps in a partitioned network, and returns after a while. */
+/** A node leaves or crashes, possibly during a network partition, and later comes back. */
 export interface Absence {
   readonly node: number;
   readonly how: "leave" | "crash";
   readonly ms: number;
   readonly returnsAs: "itself" | "another name" | "another address";
-  /** The side of each node in the partition that begins before the node goes. */
+  /** Which side of the partition each node is on. The partition starts before the node goes down. */
   readonly sides: readonly boolean[] | undefined;
   readonly healsBefore: boolean;
 }
 
-/** Up to eight absences, one after the other. The first node always stays. */
+/** Up to eight consecutive outages. The first node always stays up. */
 export const absences: fc.Arbitrary<readonly Absence[]> = fc.array(
   fc.record({
     node: fc.integer({ min: 1, max: clusterSize - 1 }),
@@ -32,8 +32,8 @@ export const absences: fc.Arbitrary<readonly Absence[]> = fc.array(
 );
 
 /**
- * Lets a node go and return, and puts the returned node into `nodes`. `start` starts a node, and `leave` lets one announce
- * that it leaves.
+ * Takes a node down, restarts it with `start`, and replaces its entry in `nodes`. `leave` performs a graceful
+ * leave.
  */
 export async function passAbsence(
   cluster: TestCluster,
@@ -60,7 +60,7 @@ export async function passAbsence(
     nodes[index] = start(name, node.socketAddress.address);
     return;
   }
-  // Nobody can know the new address, so the node has to join.
+  // No peer knows the new address, so the node must rejoin explicitly.
   network.heal();
   const moved = start(name, `10.0.${1 + index}.${turn}`);
   nodes[index] = moved;

@@ -7,7 +7,7 @@ const message = (byte: number, length = 10) => new Uint8Array(length).fill(byte)
 const firstBytes = (messages: readonly Uint8Array[]) => messages.map((one) => one[0]);
 const all = { overhead: 0, limit: 100 };
 
-test("messages that were sent least often go first, the oldest of them before newer ones", () => {
+test("sends the least-transmitted messages first, breaking ties by age", () => {
   const queue = new BroadcastQueue();
   const round = (limit: number) => firstBytes(queue.takeRound({ overhead: 0, limit }, 2));
   for (const byte of [1, 2, 3]) queue.add(`k${byte}`, message(byte));
@@ -19,7 +19,7 @@ test("messages that were sent least often go first, the oldest of them before ne
   assert.equal(queue.size, 0);
 });
 
-test("a new message replaces the older one about the same subject, even during a round", () => {
+test("a new message replaces an older one with the same subject, even mid-round", () => {
   const queue = new BroadcastQueue();
   queue.add("k", message(1));
   queue.add("k", message(2));
@@ -41,7 +41,7 @@ test("each message is taken once per round, and newOnly selects messages that we
   assert.equal(queue.take(all).length, 1);
 });
 
-test("a full queue drops one of the messages that were sent most often", () => {
+test("a full queue drops the most-transmitted message", () => {
   const queue = new BroadcastQueue(2);
   assert.equal(queue.add("a", message(1)), true);
   queue.takeRound(all, 4);
@@ -50,7 +50,7 @@ test("a full queue drops one of the messages that were sent most often", () => {
   assert.deepEqual(firstBytes(queue.take(all)), [2, 3]);
 });
 
-test("the callback of a message runs once: when it was sent for the last time, replaced or dropped", () => {
+test("calls a message's callback once: after its last transmission, or when it is replaced or dropped", () => {
   const queue = new BroadcastQueue(2);
   const finished: string[] = [];
   const add = (subject: string, name: string) => queue.add(subject, message(1), () => finished.push(name));
@@ -68,7 +68,7 @@ test("the callback of a message runs once: when it was sent for the last time, r
   assert.deepEqual(finished, ["cleared 1", "cleared 2"]);
 });
 
-/** The rules of the queue, written as simply as possible. */
+/** A naive reference implementation of the broadcast queue. */
 class ModelQueue {
   items: { readonly text: string; readonly subject: string; transmits: number; arrival: number }[] = [];
   finished: string[] = [];
@@ -101,7 +101,7 @@ class ModelQueue {
   }
 }
 
-test("the queue behaves like a simple model of its rules", () => {
+test("the queue matches the reference implementation", () => {
   const add = fc.record({ length: fc.nat(30), subject: fc.nat(20) });
   const take = fc.record({
     overhead: fc.integer({ min: 0, max: 3 }),
@@ -129,7 +129,7 @@ test("the queue behaves like a simple model of its rules", () => {
   );
 });
 
-test("messages of one packet fit into its room, and each message is sent as often as requested", () => {
+test("stays within the packet size limit and sends each message the requested number of times", () => {
   const lengths = fc.array(fc.integer({ min: 1, max: 300 }), { maxLength: 40 });
   fc.assert(
     fc.property(
@@ -155,7 +155,7 @@ test("messages of one packet fit into its room, and each message is sent as ofte
   );
 });
 
-test("the number of transmissions follows memberlist's formula", () => {
+test("the retransmit limit follows memberlist's formula", () => {
   const table = [
     [1, 4],
     [3, 4],

@@ -10,7 +10,7 @@ import { MemoryNetwork, type NetworkConditions } from "./simulation/memory-netwo
 import { seededRandom } from "./simulation/seeded-random.ts";
 import { VirtualTimers } from "./simulation/virtual-timers.ts";
 
-/** Gossip nodes on a memory network and virtual time. One seed determines the whole run. */
+/** A gossip cluster on an in-memory network with virtual time. Deterministic for a given seed. */
 export class TestCluster {
   readonly timers = new VirtualTimers();
   readonly random: Random;
@@ -23,7 +23,7 @@ export class TestCluster {
     this.network = new MemoryNetwork(this.timers, this.random, conditions);
   }
 
-  /** Starts a node. It replaces an earlier node with the same name, and keeps its address unless `address` is given. */
+  /** Starts a node, replacing any node with that name. `address` defaults to the replaced node's. */
   start(
     name: string,
     init: Partial<MembershipInit> = {},
@@ -47,7 +47,7 @@ export class TestCluster {
     return node;
   }
 
-  /** Starts the nodes n1 to n`count`. Each joins through the first. */
+  /** Starts `count` nodes named n1, n2, etc. Each joins through the first. */
   async startMany(count: number, init: Partial<MembershipInit> = {}): Promise<readonly TestNode[]> {
     const nodes: TestNode[] = [];
     for (let i = 1; i <= count; i++) {
@@ -59,7 +59,7 @@ export class TestCluster {
     return nodes;
   }
 
-  /** Advances the time by `ms`, and runs the callbacks of promises every 50 ms. */
+  /** Advances the clock by `ms`, flushing pending promises every 50 ms. */
   async run(ms: number): Promise<void> {
     for (let left = ms; left > 0; left -= 50) {
       this.timers.advance(Math.min(50, left));
@@ -67,7 +67,7 @@ export class TestCluster {
     }
   }
 
-  /** Advances the time until the promise settles, by at most five virtual minutes. */
+  /** Advances the clock until the promise settles. Times out after five virtual minutes. */
   async settle<T>(promise: Promise<T>): Promise<T> {
     let isSettled = false;
     const settled = () => {
@@ -82,14 +82,14 @@ export class TestCluster {
     return promise;
   }
 
-  /** Advances the time until `isDone` returns true. Throws after `ms`. */
+  /** Advances the clock until `isDone` returns true. Throws after `ms`. */
   until(what: string, isDone: () => boolean, ms: number): void {
     if (!this.timers.advanceUntil(isDone, ms))
       throw new Error(`not reached within ${ms} virtual ms: ${what}`);
   }
 
   close(): void {
-    for (const { membership } of this.nodes.values()) void membership.close(); // resolves at once on a memory network
+    for (const { membership } of this.nodes.values()) void membership.close(); // resolves immediately in memory
   }
 }
 
@@ -101,7 +101,7 @@ export class TestNode {
   readonly received: string[] = [];
   readonly warnings: string[] = [];
   meta: Uint8Array = new Uint8Array(0);
-  /** User messages that the delegate broadcasts next. */
+  /** User messages queued for the next broadcast. */
   outbox: Uint8Array[] = [];
 
   constructor(
@@ -124,12 +124,12 @@ export class TestNode {
     });
   }
 
-  /** Returns the state of each member, by name, as this node sees it. */
+  /** Returns this node's view of each member's state, by name. */
   view(): Readonly<Record<string, string>> {
     return Object.fromEntries(this.membership.allNodes().map(({ name, state }) => [name, state]));
   }
 
-  /** Whether exactly these nodes are alive as this node sees it. */
+  /** Whether this node's member list is exactly `names`, all alive. */
   sees(names: readonly string[]): boolean {
     const members = this.membership.members();
     return (
@@ -143,7 +143,7 @@ export class TestNode {
   }
 
   kill(): void {
-    void this.membership.close(); // resolves at once on a memory network
+    void this.membership.close(); // resolves immediately in memory
   }
 
   #delegate(): ClusterDelegate {

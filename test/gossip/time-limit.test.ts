@@ -1,4 +1,5 @@
-// Each item of these messages takes 150 ms, as if it changed thousands of entries. So a node has time for three.
+// Each item in these messages takes 150 ms to process, as if it changed thousands of entries, so only three
+// are handled before the per-message time limit.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
@@ -17,7 +18,7 @@ import { VirtualTime } from "./networkdb/virtual-time.ts";
 import { MemoryNetwork } from "./simulation/memory-network.ts";
 import { seededRandom } from "./simulation/seeded-random.ts";
 
-/** Returns a function that lets 150 ms pass without running a timer. */
+/** Returns a function that advances the clock by 150 ms without firing timers. */
 function slowStep(time: VirtualTime): () => void {
   const monotonic = time.monotonic.bind(time);
   let lost = 0;
@@ -39,7 +40,7 @@ const members = Array.from({ length: 10 }, (_, i) => ({
 }));
 
 for (const way of ["packet", "stream"] as const)
-  test(`a node drops the members that a ${way} has beyond its time`, async () => {
+  test(`drops the remaining members in a ${way} once the processing time limit is exceeded`, async () => {
     const time = new VirtualTime();
     const random = seededRandom(1);
     const network = new MemoryNetwork(time, random, { delay: [1, 1] });
@@ -76,7 +77,7 @@ for (const way of ["packet", "stream"] as const)
     assert.deepEqual(handled, ["n0", "n1", "n2"]);
   });
 
-test("a node drops the entries that a message has beyond its time", async () => {
+test("drops the remaining entries in a message once the processing time limit is exceeded", async () => {
   const cluster = await clusterOf(2);
   const database = cluster.db("a");
   database.watch({}, slowStep(cluster.time));

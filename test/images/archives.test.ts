@@ -22,7 +22,7 @@ const attacks: Readonly<Record<string, (directory: string) => readonly Entry[]>>
 };
 
 for (const [what, entriesFor] of Object.entries(attacks))
-  test(`an archive cannot change the host or another image with ${what}`, () =>
+  test(`an archive cannot modify the host or another image using ${what}`, () =>
     withImages(async ({ images, root, signal }) => {
       const Path = join(root, "archive");
       const load = (content: string, extra: readonly Entry[] = []) => {
@@ -33,7 +33,7 @@ for (const [what, entriesFor] of Object.entries(attacks))
       const host = join(root, "host");
       mkdirSync(host);
       writeFileSync(join(host, "file"), "mine", { mode: 0o755 });
-      // The store's short link to the layer fits into a tar header.
+      // Use the store's short symlink to the layer, because its path fits in a tar header.
       const links = join(root, "images/overlay/l");
       const layer = join(links, readdirSync(links)[0] ?? "");
       assert.ok(trusted);
@@ -50,7 +50,7 @@ for (const [what, entriesFor] of Object.entries(attacks))
       }
     }));
 
-test("loads an archive from an unnamed file", () =>
+test("loads an archive from an anonymous file", () =>
   withImages(async ({ images, signal }) => {
     const image = imageOf([[{ name: "file" }]]);
     const file = new UnnamedFile("");

@@ -4,17 +4,17 @@ import type { AddressInfo } from "node:net";
 import { inNetnsAt } from "../../src/kernel/index.ts";
 import type { HandMadeImage } from "./hand-made-image.ts";
 
-/** A registry on loopback that serves whatever a test gives it, also what a real registry would refuse. */
+/** A loopback registry that serves any image, including ones a real registry would reject. */
 export class FakeRegistry {
-  /** The paths that were asked for. */
+  /** The requested URL paths. */
   readonly asked: string[] = [];
-  /** Manifests and layers by their digests. A test may change them. */
+  /** Manifests and layers by digest. Tests may modify them. */
   readonly blobs = new Map<string, Buffer>();
-  /** `NAME:PASSWORD`, if the registry needs a login. */
+  /** Set to `NAME:PASSWORD` to require authentication. */
   login: string | undefined;
-  /** The digest of a blob, or the tag of a manifest, of which only the first half is ever sent. */
+  /** The blob digest or manifest tag whose download stalls halfway. */
   stalled: string | undefined;
-  /** How many clients wait for such a second half. */
+  /** Number of clients waiting on a stalled download. */
   waiting = 0;
   readonly #tags = new Map<string, string>();
   readonly #server = createServer((request, response) => this.#answer(request, response));
@@ -22,7 +22,7 @@ export class FakeRegistry {
   /** Starts a registry, by default in this process's network namespace. */
   static async start(netns = "/proc/thread-self/ns/net"): Promise<FakeRegistry> {
     const registry = new FakeRegistry();
-    // Without a host, Node creates the socket at once, and so in the namespace.
+    // Without a host, Node creates the socket synchronously, while still inside the namespace.
     if (netns.startsWith("/proc/thread-self")) registry.#server.listen(0, "127.0.0.1");
     else inNetnsAt(netns, () => registry.#server.listen(0));
     await once(registry.#server, "listening");
@@ -33,7 +33,7 @@ export class FakeRegistry {
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`; // a TCP address
   }
 
-  /** Gives an image a name such as `app:1`. Returns its whole name. */
+  /** Publishes an image under a name such as `app:1` and returns the full reference. */
   push(name: string, { digest, blobs }: HandMadeImage): string {
     this.#tags.set(name, digest);
     for (const [key, bytes] of blobs) this.blobs.set(key, bytes);

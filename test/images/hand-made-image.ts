@@ -1,4 +1,5 @@
-// Images that no builder would make, byte by byte. The formats are ustar (POSIX, pax(1)) and github.com/opencontainers/image-spec.
+// Builds images byte by byte, including ones that no real builder would produce. The formats are ustar
+// (POSIX, pax(1)) and github.com/opencontainers/image-spec.
 
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -6,7 +7,7 @@ import { gzipSync } from "node:zlib";
 import { hostArchitecture } from "../../src/core/index.ts";
 import { findProgram } from "../peers/programs.ts";
 
-/** An entry of a layer. A name that ends with a slash is a folder. */
+/** A tar entry in a layer. A name with a trailing slash is a directory. */
 export interface Entry {
   readonly name: string;
   readonly content?: string | Buffer;
@@ -18,7 +19,6 @@ export interface Entry {
   readonly owner?: number;
 }
 
-/** Returns a tar archive. */
 export function tarOf(entries: readonly Entry[]): Buffer {
   const parts = entries.flatMap(
     ({ name, content = "", symlink, hardLink, device, mode = 0o755, owner = 0 }) => {
@@ -51,7 +51,7 @@ export function tarOf(entries: readonly Entry[]): Buffer {
   return Buffer.concat([...parts, Buffer.alloc(1024)]);
 }
 
-/** Returns a layer with busybox, a link for some of its commands, and the user ann. */
+/** Returns a layer with busybox, symlinks for some of its applets, and a user named ann. */
 export function busyboxLayer(): readonly Entry[] {
   const commands = "sh cat echo ls id pwd sleep httpd wget test touch stat dd true".split(" ");
   return [
@@ -63,13 +63,13 @@ export function busyboxLayer(): readonly Entry[] {
   ];
 }
 
-/** What a registry has of an image. */
+/** An image as a registry stores it. */
 export interface HandMadeImage {
-  /** The digest of the configuration, without its algorithm. */
+  /** The config digest, without the algorithm prefix. */
   readonly id: string;
-  /** The digest of the manifest. */
+  /** The manifest digest. */
   readonly digest: string;
-  /** Manifests, configurations and layers by their digests. */
+  /** Manifests, configs and layers by digest. */
   readonly blobs: ReadonlyMap<string, Buffer>;
 }
 
@@ -77,7 +77,7 @@ export const digestOf = (bytes: Buffer) => `sha256:${createHash("sha256").update
 
 const ociType = "application/vnd.oci.image";
 
-/** Returns an image of entries or of tar archives. `fields` replace those at the top of its configuration. */
+/** Builds an image from entry lists or tar archives. `fields` overrides top-level config fields. */
 export function imageOf(
   layers: readonly (readonly Entry[] | Buffer)[],
   config: object = {},
@@ -108,7 +108,7 @@ export function imageOf(
   return { id: manifest.config.digest.slice("sha256:".length), digest, blobs };
 }
 
-/** Returns a list of images by their architectures. Its id is that of the image for this host. */
+/** Builds a multi-arch image index. Its ID is that of the image for the host architecture. */
 export function listOf(images: Readonly<Record<string, HandMadeImage>>): HandMadeImage {
   const manifests = Object.entries(images).map(([architecture, { digest, blobs }]) => ({
     mediaType: `${ociType}.manifest.v1+json`,
@@ -126,7 +126,7 @@ export function listOf(images: Readonly<Record<string, HandMadeImage>>): HandMad
   return { id: images[hostArchitecture]?.id ?? "", digest: digestOf(list), blobs };
 }
 
-/** Returns an image as an archive with an OCI image layout, followed by `extra` entries. */
+/** Packs an image into an OCI image layout archive, followed by the `extra` entries. */
 export function archiveOf({ digest, blobs }: HandMadeImage, extra: readonly Entry[] = []): Buffer {
   const manifests = [{ mediaType: `${ociType}.manifest.v1+json`, digest, size: blobs.get(digest)?.length }];
   return tarOf([

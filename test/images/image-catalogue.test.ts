@@ -46,7 +46,7 @@ const removals: readonly (readonly [reference: string, force: boolean, outcome: 
   ["a", false, /no such image: a;/],
 ];
 for (const [reference, force, outcome] of removals)
-  test(`the removal of ${reference.slice(0, 14)}${force ? " by force" : ""} gives ${outcome}`, async () => {
+  test(`removing ${reference.slice(0, 14)}${force ? " by force" : ""} results in ${outcome}`, async () => {
     const { store, left, usersOf } = await catalogue();
     const removal = store.transact((transaction) => removeImage(transaction, reference, { force, usersOf }));
     if (outcome instanceof RegExp) await assert.rejects(removal, outcome);
@@ -54,7 +54,7 @@ for (const [reference, force, outcome] of removals)
     assert.equal(left(), outcome instanceof RegExp ? "a2 b1 c0 d1" : outcome);
   });
 
-test("a prune keeps the images of sandboxes, and without --all those with a tag", async () => {
+test("prune keeps images in use, and keeps tagged images unless --all is set", async () => {
   const { store, left, usersOf } = await catalogue();
   await store.transact((transaction) => pruneImages(transaction, false, usersOf));
   assert.equal(left(), "a2 b1 d1");
@@ -62,7 +62,7 @@ test("a prune keeps the images of sandboxes, and without --all those with a tag"
   assert.equal(left(), "d1");
 });
 
-test("a short word is a name, also if an id begins with it", async () => {
+test("treats a reference shorter than 12 characters as a name, even if it is an ID prefix", async () => {
   const { store } = await catalogue();
   assert.deepEqual(
     ["bb", "b".repeat(11), "b".repeat(12)].map((word) => lookUp(store, word)?.id[0]),
@@ -70,7 +70,7 @@ test("a short word is a name, also if an id begins with it", async () => {
   );
 });
 
-test("an image's configuration may have null, relative paths, and variables without a value", () => {
+test("tolerates nulls, relative paths and variables without a value in an image config", () => {
   const given = {
     Env: ["A=1", "B", "=2"],
     Cmd: null,

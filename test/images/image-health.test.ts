@@ -4,7 +4,7 @@ import { wholeCheck } from "../../src/containers/index.ts";
 import { ImageConfiguration } from "../../src/images/image-record.ts";
 import { ImageHealth } from "../../src/images/index.ts";
 
-test("an image's health check is read in seconds, with Docker's defaults", () => {
+test("converts an image's health check to seconds and applies Docker's defaults", () => {
   const defaults = { Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0, StartInterval: 0 };
   for (const [Healthcheck, expected] of [
     [null, undefined],
@@ -37,7 +37,7 @@ test("an image's health check is read in seconds, with Docker's defaults", () =>
     assert.deepEqual(wholeCheck({}, ImageHealth.parse(Healthcheck)), expected);
 });
 
-test("an empty entry point and the port 0 mean nothing", () => {
+test("ignores an empty entrypoint and exposed port 0", () => {
   const given = { Entrypoint: [""], ExposedPorts: { "0/tcp": {}, "80/tcp": {} } };
   const { config } = ImageConfiguration.parse({ rootfs: {}, config: given });
   assert.deepEqual([config.Entrypoint, config.ExposedPorts], [[], ["80/tcp"]]);

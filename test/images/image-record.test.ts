@@ -18,7 +18,7 @@ const limits: Readonly<Record<string, readonly [number, (size: number) => unknow
   WorkingDir: [4096, (size) => "x".repeat(size)],
 };
 
-test("bounds the fields of an image's configuration", () => {
+test("enforces size limits on image config fields", () => {
   for (const [field, [limit, ofSize]] of Object.entries(limits)) {
     assert.ok(parse({ [field]: ofSize(limit) }), field);
     assert.equal(parse({ [field]: ofSize(limit + 1) }), undefined, field);
@@ -39,7 +39,7 @@ test("merges exposed ports into disjoint ranges", () => {
     assert.deepEqual(parse({ ExposedPorts: keys(ports) })?.ExposedPorts, expected);
 });
 
-test("ignores volumes on the root and the kernel's file systems", () => {
+test("ignores volumes at / or under /dev, /proc and /sys", () => {
   const Volumes = keys(["/", "", "dev", "/data/../proc/sys", "//sys/fs/cgroup/", "/data", "/devices"]);
   assert.deepEqual(parse({ Volumes })?.Volumes, ["/data", "/devices"]);
 });

@@ -12,12 +12,12 @@ import { MemoryStore } from "../../src/store/index.ts";
 import { testJobs } from "../core/job-fixture.ts";
 import { FakeRegistry } from "./fake-registry.ts";
 
-/** A host's images with the real skopeo, on a small tmpfs, and a registry. */
+/** An image store on a small tmpfs, with the real skopeo and a fake registry. */
 export class ImageScene {
   readonly root = mkdtempSync(join(tmpdir(), "weft-images-"));
   readonly records = new MemoryStore();
   readonly registry: FakeRegistry;
-  /** The sandboxes that have each image. */
+  /** The containers using each image, by image ID. */
   readonly users = new Map<string, readonly string[]>();
   readonly config: { -readonly [Key in keyof RegistryConfig]: RegistryConfig[Key] } = {
     "registry-mirrors": [],
@@ -37,7 +37,7 @@ export class ImageScene {
     sys.mount("tmpfs", this.root, "tmpfs", 0, "size=64m");
   }
 
-  /** Returns the images as the next daemon has them. */
+  /** Opens the image store as a restarted daemon would. */
   open(): Images {
     const usersOf = (id: string) => this.users.get(id) ?? [];
     const { root, records, config, docker, clock, jobs } = this;
@@ -48,7 +48,7 @@ export class ImageScene {
     return this.images.pull({ Name, IfMissing: false, ...more }, signal);
   }
 
-  /** Returns the ids of the layers that have a folder. */
+  /** Returns the IDs of the layers on disk. */
   layers(): readonly string[] {
     const folder = join(this.root, "images/overlay");
     return existsSync(folder)
@@ -58,7 +58,7 @@ export class ImageScene {
       : [];
   }
 
-  /** Fails unless the store has the layers of the recorded images, and nothing else. */
+  /** Asserts that the store contains exactly the layers of the recorded images. */
   assertSwept(): void {
     const kept = [...new Set(imageTable.list(this.records).flatMap(({ layers }) => layers))].sort();
     const at = (path: string) => join(this.root, "images", path);
@@ -80,7 +80,7 @@ export class ImageScene {
   }
 }
 
-/** Runs `work` with images. Fails if the store has anything else than their layers afterwards. */
+/** Runs `work` with an image store, then asserts that no orphaned layers or temp files remain. */
 export async function withImages(work: (scene: ImageScene) => Promise<void>): Promise<void> {
   const scene = new ImageScene(await FakeRegistry.start());
   try {

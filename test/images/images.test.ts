@@ -29,7 +29,7 @@ const layer = (name: string, content: string | Buffer = name): Entry[] => [{ nam
 const base = layer("base");
 const blobOf = (entries: readonly Entry[]) => digestOf(gzipSync(tarOf(entries), { level: 1 }));
 
-/** Returns an archive as `docker save` writes it. */
+/** Builds an archive in `docker save` format. */
 function savedByDocker(images: Readonly<Record<string, readonly Entry[]>>): Buffer {
   const parts = Object.entries(images).map(([name, entries], at) => {
     const { id, blobs } = imageOf([entries]);
@@ -51,7 +51,7 @@ function savedByDocker(images: Readonly<Record<string, readonly Entry[]>>): Buff
   ]);
 }
 
-test("images share their layers, fetch each one once, and free it with the last image", () =>
+test("downloads a shared layer once and keeps it while another image uses it", () =>
   withImages(async (scene) => {
     const { registry, images } = scene;
     const one = await scene.pull(registry.push("app:1", imageOf([base, layer("one")])));
@@ -67,7 +67,7 @@ test("images share their layers, fetch each one once, and free it with the last 
     assert.throws(() => images.layersOf(one.id), { code: "IMAGE_NOT_FOUND" });
   }));
 
-test("a tag leads to the image for this host, and to the digest of the whole list", () =>
+test("resolves a multi-arch tag to the image for this host and records the index digest", () =>
   withImages(async (scene) => {
     const { registry, images } = scene;
     const list = listOf({ s390x: imageOf([layer("other")]), [hostArchitecture]: imageOf([base]) });
@@ -90,7 +90,7 @@ test("a tag leads to the image for this host, and to the digest of the whole lis
     );
   }));
 
-test("a login reaches the registry, and no file keeps it", () =>
+test("sends credentials to the registry without leaving them on disk", () =>
   withImages(async (scene) => {
     const { registry, images, signal } = scene;
     const name = registry.push("app:1", imageOf([base]));
@@ -110,7 +110,7 @@ test("a login reaches the registry, and no file keeps it", () =>
     assert.equal(statSync(join(scene.root, "run/images")).mode & 0o777, 0o700);
   }));
 
-test("the images of Docker Hub come from the first mirror that has them", () =>
+test("pulls Docker Hub images from the first mirror that has them", () =>
   withImages(async (scene) => {
     const image = imageOf([base]);
     scene.registry.push("library/nginx:1.27", image);
@@ -123,10 +123,10 @@ test("the images of Docker Hub come from the first mirror that has them", () =>
     await assert.rejects(scene.pull("localhost:1/library/nginx:1.27"), /refused/);
   }));
 
-test("a registry that goes silent ends the pull, and a mirror's fault is named and passed by", () =>
+test("times out on a stalled registry, and reports and skips a stalled mirror", () =>
   withImages(async (scene) => {
     const silent = await FakeRegistry.start();
-    // Time flies while skopeo waits for the silent registry.
+    // Fast-forward the clock while skopeo is waiting on the stalled registry.
     const sleep = async (ms: number, signal?: AbortSignal) =>
       void (await systemClock
         .sleep(5, signal)
@@ -162,7 +162,7 @@ test("a registry that goes silent ends the pull, and a mirror's fault is named a
     }
   }));
 
-test("a pull that fails everywhere names each place, and no mirror gets Docker Hub's login", async () => {
+test("a failed pull lists every source tried and never sends Docker Hub credentials to a mirror", async () => {
   const logins: unknown[] = [];
   const run = async ({ args, login }: SkopeoCall) => {
     logins.push(login?.Username);
@@ -192,7 +192,7 @@ const refused: Readonly<Record<string, readonly [() => HandMadeImage, RegExp]>> 
     () => imageOf([base, layer("zeros", Buffer.alloc(70 * 1024 * 1024))]),
     /no room for it|no space left/,
   ],
-  "has a layer with another digest": [
+  "has a layer with the wrong digest": [
     () => {
       const image = imageOf([layer("true")]);
       return {
@@ -214,7 +214,7 @@ const refused: Readonly<Record<string, readonly [() => HandMadeImage, RegExp]>> 
   ],
 };
 for (const [what, [make, reason]] of Object.entries(refused))
-  test(`an image that ${what} is refused, and leaves nothing`, () =>
+  test(`rejects and cleans up an image that ${what}`, () =>
     withImages(async (scene) => {
       await assert.rejects(scene.pull(scene.registry.push("bad:1", make())), {
         code: "IMAGE_UNAVAILABLE",
@@ -223,7 +223,7 @@ for (const [what, [make, reason]] of Object.entries(refused))
       assert.deepEqual([scene.images.images({}), scene.layers()], [[], []]);
     }));
 
-test("no entry of a layer leads out of the store", () =>
+test("layer entries cannot escape the image store", () =>
   withImages(async (scene) => {
     const outside = join(scene.root, "outside");
     mkdirSync(outside);
@@ -240,12 +240,12 @@ test("no entry of a layer leads out of the store", () =>
       ],
     ];
     for (const entries of attacks)
-      await scene.pull(scene.registry.push("bad:1", imageOf([entries]))).catch(() => {}); // a refusal is as good
+      await scene.pull(scene.registry.push("bad:1", imageOf([entries]))).catch(() => {}); // rejection is fine too
     await scene.images.pruneImages({ all: true });
     assert.deepEqual([readdirSync(outside), readFileSync(join(outside, "kept"), "utf8")], [["kept"], "mine"]);
   }));
 
-test("a pull tells how far it is, holds up no other pull, and leaves nothing when it is aborted", () =>
+test("a pull reports progress, does not block other pulls and cleans up when aborted", () =>
   withImages(async (scene) => {
     const { registry } = scene;
     const large = layer("large", randomBytes(1_000_000));
@@ -260,20 +260,23 @@ test("a pull tells how far it is, holds up no other pull, and leaves nothing whe
       steps.add(failure ?? Step);
       if (Bytes < 400_000 || abort.signal.aborted) continue;
       await scene.pull(registry.push("quick:1", imageOf([layer("quick")])));
-      assert.ok(existsSync(join(scene.root, "images/scratch")), "no sweep takes the files of a running pull");
+      assert.ok(
+        existsSync(join(scene.root, "images/scratch")),
+        "cleanup must not delete the files of an active pull",
+      );
       abort.abort(new Error("the user has left"));
     }
     assert.deepEqual([...steps], [`asking ${registry.host}`, "downloading", "the user has left"]);
     assert.equal(scene.layers().length, 1);
   }));
 
-test("a new daemon ends the pull of a dead one, and forgets the images whose layers are gone", () =>
+test("after a crash, the daemon kills orphaned pulls and drops images with missing layers", () =>
   withImages(async (scene) => {
     const { registry } = scene;
     const lost = await scene.pull(registry.push("lost:1", imageOf([layer("lost")])));
     const large = layer("large", randomBytes(100_000));
     registry.stalled = blobOf(large);
-    // Only skopeo is left of the dead daemon, so nobody sweeps when this pull fails.
+    // Run skopeo directly, as if it had outlived its daemon, so nothing cleans up when it fails.
     const store = new LayerStore(join(scene.root, "images"));
     const skopeo = new Skopeo(store.folder, join(scene.root, "run/images"), systemClock);
     const pull = unpack(
@@ -288,7 +291,7 @@ test("a new daemon ends the pull of a dead one, and forgets the images whose lay
     assert.deepEqual(scene.images.images({}), []);
   }));
 
-test("archives become images: a root folder, the images of docker save, and an OCI layout", () =>
+test("imports a rootfs tarball, and loads docker save and OCI layout archives", () =>
   withImages(async (scene) => {
     const { images, signal } = scene;
     const Path = join(scene.root, "odd: name");
@@ -319,7 +322,7 @@ test("archives become images: a root folder, the images of docker save, and an O
     assert.deepEqual(["mine", "min", "m*", "a:1", "a:2", "*/a"].map(named), [1, 0, 1, 1, 0, 1]);
   }));
 
-test("an image of the host's Docker comes before the registry, and follows a new build", () =>
+test("prefers an image from the local Docker daemon over the registry, and picks up rebuilds", () =>
   withImages(async (scene) => {
     let build = "first";
     const saved: string[] = [];
@@ -338,7 +341,7 @@ test("an image of the host's Docker comes before the registry, and follows a new
     assert.deepEqual([await files(), saved], [["second"], ["first", "second"]]);
   }));
 
-test("a host without images has no folder for them", () =>
+test("does not create the images directory on a host without images", () =>
   withImages(async ({ images, root }) => {
     await images.restore();
     assert.equal(existsSync(join(root, "images")), false);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { imageOf } from "./hand-made-image.ts";
 import { withImages } from "./image-scene.ts";
 
-test("garbage collection removes only unused images that nobody but a task pulled", () =>
+test("garbage collection removes an unused image only if it was pulled solely for tasks", () =>
   withImages(async (scene) => {
     const { registry, images, signal } = scene;
     const push = (name: string, repository = "app") =>

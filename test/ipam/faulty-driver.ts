@@ -6,19 +6,19 @@ import {
   type PoolLease,
 } from "../../src/ipam/index.ts";
 
-/** The faults of a {@link faultyDriver}. */
+/** Fault injection options for {@link faultyDriver}. */
 export interface Faults {
-  /** The number of the call that fails, from 1. Releases count too, but only requests fail. */
+  /** Fails the nth call (1-based). Releases are counted, but only requests fail. */
   readonly failAt?: number;
-  /** The number of the release that fails, from 1. */
+  /** Fails the nth release (1-based). */
   readonly failReleaseAt?: number;
-  /** Ignores `exclude`, like a plugin: the plugin protocol cannot carry it. */
+  /** Ignores `exclude`, as a plugin would, since the plugin protocol has no such field. */
   readonly ignoreExclude?: boolean;
-  /** Returned with each pool. */
+  /** Driver data to return with each pool. */
   readonly data?: Readonly<Record<string, string>>;
 }
 
-/** Wraps `allocator` as a driver with faults. `calls` lists the calls that the driver got. */
+/** Wraps `allocator` in a fault-injecting driver and records each call in `calls`. */
 export function faultyDriver(
   allocator: BuiltinAllocator,
   faults: Faults,

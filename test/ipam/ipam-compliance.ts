@@ -17,12 +17,12 @@ import {
 } from "../../src/core/index.ts";
 import type { IpamDriver, PoolRequest } from "../../src/ipam/index.ts";
 
-/** Creates a driver without pools. Its resources are freed at the end of the test. */
+/** Creates a driver with no pools allocated. It is cleaned up when the test ends. */
 export type MakeDriver = (t?: TestContext) => Promise<IpamDriver>;
 
-/** Defines the tests that every driver with addresses must pass. */
+/** Defines the conformance tests for IPAM drivers that allocate addresses. */
 export function testIpamDriver(name: string, make: MakeDriver): void {
-  describe(`${name} as an IPAM driver`, () => {
+  describe(`IPAM driver conformance: ${name}`, () => {
     testPools(make);
     testAddresses(make);
     testRandomOperations(make);
@@ -46,12 +46,12 @@ function request(
 }
 
 function given(address: InterfaceAddress | undefined): InterfaceAddress {
-  assert.ok(address !== undefined, "the driver gave no address");
+  assert.ok(address !== undefined, "the driver returned no address");
   return address;
 }
 
 function testPools(make: MakeDriver): void {
-  it("has a name and address spaces", async (t) => {
+  it("has a name and default address spaces", async (t) => {
     const driver = await make(t);
     assert.notEqual(driver.name, "");
     assert.notEqual(driver.defaultAddressSpaces.local, "");
@@ -63,7 +63,7 @@ function testPools(make: MakeDriver): void {
     ["172.30.0.9/24", "172.30.0.0/24"],
     ["fd12:3456::/64", "fd12:3456::/64"],
   ] as const) {
-    it(`allocates the pool ${pool}, and again after its release`, async (t) => {
+    it(`allocates, releases and reallocates the pool ${pool}`, async (t) => {
       const driver = await make(t);
       const family = familyOf(parsePrefix(masked));
       const first = await driver.requestPool(request(driver, pool, family));
@@ -74,7 +74,7 @@ function testPools(make: MakeDriver): void {
     });
   }
 
-  it("refuses a pool that overlaps an allocated pool", async (t) => {
+  it("rejects a pool that overlaps an allocated pool", async (t) => {
     const driver = await make(t);
     await driver.requestPool(request(driver, "172.30.0.0/16", 4));
     for (const pool of ["172.30.0.0/16", "172.30.1.0/24", "172.16.0.0/12"]) {
@@ -95,7 +95,7 @@ function testPools(make: MakeDriver): void {
     });
   }
 
-  it("refuses to release a pool that is not allocated", async (t) => {
+  it("rejects releasing or allocating from a pool that was already released", async (t) => {
     const driver = await make(t);
     const { poolId } = await driver.requestPool(request(driver, "172.30.0.0/16", 4));
     await driver.releasePool(poolId);
@@ -109,7 +109,7 @@ function testAddresses(make: MakeDriver): void {
     ["172.30.0.0/28", 4],
     ["fd12::/124", 6],
   ] as const) {
-    it(`leases every address of ${pool} once, with the pool's prefix length`, async (t) => {
+    it(`leases each address in ${pool} once, with the pool's prefix length`, async (t) => {
       const driver = await make(t);
       const { poolId, pool: prefix } = await driver.requestPool(request(driver, pool, family));
       const seen = new Set<IpAddress>();
@@ -118,7 +118,7 @@ function testAddresses(make: MakeDriver): void {
           const address = given((await driver.requestAddress(poolId, { options: {} })).address);
           assert.equal(lengthOf(address), lengthOf(prefix));
           assert.ok(contains(prefix, addressPart(address)));
-          assert.ok(!seen.has(addressPart(address)), `${address} came twice`);
+          assert.ok(!seen.has(addressPart(address)), `${address} was allocated twice`);
           seen.add(addressPart(address));
         } catch (error) {
           if (!isWeftError(error, "NO_AVAILABLE_ADDRESSES")) throw error;
@@ -146,7 +146,7 @@ function testAddresses(make: MakeDriver): void {
     assert.equal((await driver.requestAddress(poolId, { address, options: {} })).address, "172.30.200.7/16");
   });
 
-  it("refuses an address outside the pool", async (t) => {
+  it("rejects an address outside the pool", async (t) => {
     const driver = await make(t);
     const { poolId } = await driver.requestPool(request(driver, "172.30.0.0/16", 4));
     const address = parseAddress("172.31.0.1");
@@ -155,7 +155,7 @@ function testAddresses(make: MakeDriver): void {
     );
   });
 
-  it("chooses from a sub-pool, with the prefix length of the whole pool", async (t) => {
+  it("allocates from a sub-pool, using the parent pool's prefix length", async (t) => {
     const driver = await make(t);
     const sub = parsePrefix("172.30.9.0/24");
     const { poolId, pool } = await driver.requestPool(request(driver, "172.30.0.0/16", 4, sub));
@@ -173,7 +173,7 @@ function testRandomOperations(make: MakeDriver): void {
     fc.record({ kind: fc.constant("release" as const), host: fc.integer({ min: 1, max: 14 }) }),
   );
 
-  it("has no duplicate or lost address after any sequence of requests and releases", async () => {
+  it("never duplicates or leaks an address in any sequence of requests and releases", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(operation, { maxLength: 60 }), async (operations) => {
         const driver = await make();
@@ -192,11 +192,11 @@ function testRandomOperations(make: MakeDriver): void {
           const taken = step.kind === "named" ? held.has(`172.30.0.${step.host}/28`) : held.size === 14;
           try {
             const address = given((await driver.requestAddress(poolId, wanted)).address);
-            assert.ok(!taken && !held.has(address), `${address} came twice`);
+            assert.ok(!taken && !held.has(address), `${address} was allocated twice`);
             held.add(address);
           } catch (error) {
             if (!isWeftError(error)) throw error;
-            assert.ok(taken, `refused: ${error.message}`);
+            assert.ok(taken, `rejected: ${error.message}`);
           }
         }
       }),

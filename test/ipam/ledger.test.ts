@@ -30,14 +30,14 @@ function lease(address: string, init: Partial<Lease> = {}): Lease {
 }
 
 describe("lease keys", () => {
-  it("consist of the driver, the pool and the address", () => {
+  it("builds the key from the driver, pool ID and address", () => {
     assert.equal(
       leaseKey(lease("10.0.1.7")),
       "ipam/default/LocalDefault%2F10.0.0.0%2F16%2F10.0.1.0%2F24/10.0.1.7",
     );
   });
 
-  it("are distinct printable ASCII of at most 500 bytes for any plugin name and pool id", () => {
+  it("produces unique, printable ASCII keys of at most 500 bytes for any plugin name and pool ID", () => {
     const name = fc.oneof(fc.string({ unit: "binary" }), fc.string({ minLength: 300, maxLength: 700 }));
     fc.assert(
       fc.property(name, name, name, (driver, one, other) => {
@@ -51,8 +51,8 @@ describe("lease keys", () => {
   });
 });
 
-describe("leases in a store", () => {
-  it("can be written, listed by pool, and erased", async () => {
+describe("lease storage", () => {
+  it("writes leases, lists them by pool and deletes them", async () => {
     const store = new MemoryStore();
     const other = lease("10.0.1.1", { poolId: "LocalDefault/10.0.0.0/16", kind: "gateway", owner: "n1" });
     await store.transact((transaction) => {
@@ -72,7 +72,7 @@ describe("leases in a store", () => {
     assert.deepEqual([...leasesOf(store, "default", poolId)], [lease("10.0.1.2")]);
   });
 
-  it("cannot be taken over by another owner", async () => {
+  it("rejects a lease on an address that has another owner", async () => {
     const store = new MemoryStore();
     await store.transact((transaction) => writeLease(transaction, lease("10.0.1.2")));
     const takeOver = store.transact((transaction) => {
@@ -84,7 +84,7 @@ describe("leases in a store", () => {
     assert.deepEqual([...leasesOf(store, "default", poolId)], [lease("10.0.1.2", { kind: "aux" })]);
   });
 
-  it("are not written again while nothing has changed", async () => {
+  it("skips the write when a lease is unchanged", async () => {
     const store = new MemoryStore();
     let written = 0;
     store.watch("ipam/", ({ writes }) => {
@@ -109,7 +109,7 @@ describe("leases in a store", () => {
       noLease,
     ],
   ] as const) {
-    it(`with ${what} cause an error`, async () => {
+    it(`throws on a stored lease with ${what}`, async () => {
       const store = new MemoryStore();
       await store.transact((transaction) => transaction.put(key, value));
       assert.throws(() => [...leasesOf(store, "default", poolId)], refusal("STORE", message(key)));
@@ -132,7 +132,7 @@ describe("restoreLeases", () => {
     which: fc.nat(20),
   });
 
-  it("restores the state of the old allocator", async () => {
+  it("restores the previous allocator state", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(operation, { maxLength: 80 }), async (operations) => {
         const store = new MemoryStore();
@@ -152,14 +152,14 @@ describe("restoreLeases", () => {
     );
   });
 
-  it("restores pools that could not be requested in this order", () => {
+  it("restores pools in an order that requestPool() would reject", () => {
     const sub = "LocalDefault/10.0.0.0/16/10.0.1.0/24";
     const allocator = new BuiltinAllocator({ hostId: "host-1" });
     restoreLeases(allocator, new MemoryStore(), [sub, "LocalDefault/10.0.0.0/16"]);
     assert.deepEqual(new Set(allocator.pools()), new Set([sub, "LocalDefault/10.0.0.0/16"]));
   });
 
-  it("refuses a duplicate pool", () => {
+  it("rejects a duplicate pool", () => {
     const allocator = new BuiltinAllocator({ hostId: "host-1" });
     assert.throws(
       () => restoreLeases(allocator, new MemoryStore(), [poolId, poolId]),

@@ -61,7 +61,7 @@ describe("allocateNetwork", () => {
         {
           poolId: "LocalDefault/fd00::/64",
           pool: "fd00::/64",
-          // The user has named the lowest address, fd00::1.
+          // The lowest address, fd00::1, is taken by an auxiliary address.
           gateway: "fd00::2/64",
           auxAddresses: { d: "fd00::1/64" },
         },
@@ -90,7 +90,7 @@ describe("allocateNetwork", () => {
     assert.equal(pool?.gateway, "172.28.5.0/16");
   });
 
-  it("skips the gateway for the families in skipGateway, unless the user names one", async () => {
+  it("skips the gateway for families in skipGateway, unless the user specifies one", async () => {
     const subnets = [{ subnet: "10.0.0.0/24" }, { subnet: "10.0.1.0/24", gateway: "10.0.1.7" }];
     const pools = await allocateNetwork(asIpamDriver(builtin()), request(subnets, { skipGateway: [4] }));
     assert.deepEqual(
@@ -102,7 +102,7 @@ describe("allocateNetwork", () => {
     );
   });
 
-  it("uses the driver's gateway, unless the user names one", async () => {
+  it("uses the driver's gateway unless the user specifies one", async () => {
     const data = { [gatewayOption]: "10.0.0.77/24" };
     const subnet = "10.0.0.0/24";
     const plugin = faultyDriver(builtin(), { data });
@@ -114,7 +114,7 @@ describe("allocateNetwork", () => {
     assert.equal(named?.gateway, "10.0.0.5/24");
   });
 
-  it("refuses an invalid gateway from the driver", async () => {
+  it("rejects an invalid gateway from the driver", async () => {
     const allocator = builtin();
     const { driver } = faultyDriver(allocator, { data: { [gatewayOption]: "here" } });
     await assert.rejects(allocateNetwork(driver, request([{ subnet: "10.0.0.0/24" }])), (error) =>
@@ -159,7 +159,7 @@ describe("allocateNetwork", () => {
     });
   }
 
-  it("refuses an auxiliary address outside the allocated pool", async () => {
+  it("rejects an auxiliary address outside the allocated pool", async () => {
     const allocator = builtin();
     const [pool] = request([]).pools;
     assert.ok(pool !== undefined);
@@ -178,7 +178,7 @@ describe("allocateNetwork", () => {
     assertEmpty(allocator);
   });
 
-  it("releases everything when any of its requests fails", async () => {
+  it("rolls back all allocations when any request fails", async () => {
     const wanted = request(dualStack, { enableIpv6: true });
     const { driver, calls } = faultyDriver(builtin(), {});
     await allocateNetwork(driver, wanted);
@@ -191,7 +191,7 @@ describe("allocateNetwork", () => {
     }
   });
 
-  it("stops when it is aborted, and releases everything", async () => {
+  it("stops and rolls back when aborted", async () => {
     const allocator = builtin();
     const signal = AbortSignal.abort(new Error("enough"));
     await assert.rejects(
@@ -201,7 +201,7 @@ describe("allocateNetwork", () => {
     assertEmpty(allocator);
   });
 
-  it("reports both errors when a release fails too, and releases the rest", async () => {
+  it("continues a rollback after a failed release and reports both errors", async () => {
     const allocator = builtin();
     const { driver } = faultyDriver(allocator, { failAt: 3, failReleaseAt: 1 });
     const subnets = [{ subnet: "10.0.0.0/24", gateway: "10.0.0.9", auxAddresses: { a: "10.0.0.1" } }];
@@ -216,17 +216,17 @@ describe("allocateNetwork", () => {
   });
 });
 
-describe("pools that the driver chooses", () => {
+describe("automatic pool selection", () => {
   const reserved = [parsePrefix("172.17.0.0/24"), parsePrefix("172.18.255.1/32"), parsePrefix("fd00::/8")];
 
-  it("do not overlap the host's networks if the driver honours `exclude`", async () => {
+  it("avoids host networks on the first try if the driver honors `exclude`", async () => {
     const { driver, calls } = faultyDriver(builtin(), {});
     const [pool] = await allocateNetwork(driver, request([], { reserved }));
     assert.equal(pool?.pool, "172.19.0.0/16");
     assert.equal(calls[1], "requestAddress ");
   });
 
-  it("are requested until one does not overlap the host's networks, if the driver ignores `exclude`", async () => {
+  it("retries until a pool avoids the host networks if the driver ignores `exclude`", async () => {
     const allocator = builtin();
     const { driver, calls } = faultyDriver(allocator, { ignoreExclude: true });
     const [pool] = await allocateNetwork(driver, request([], { reserved }));
@@ -242,7 +242,7 @@ describe("pools that the driver chooses", () => {
     assert.deepEqual([...allocator.pools()], ["LocalDefault/172.19.0.0/16"]);
   });
 
-  it("are all released when each of them overlaps the host's networks", async () => {
+  it("releases every candidate pool when all of them overlap host networks", async () => {
     const allocator = builtin();
     const { driver } = faultyDriver(allocator, { ignoreExclude: true });
     const everything = [parsePrefix("172.16.0.0/12"), parsePrefix("192.168.0.0/16")];
@@ -250,14 +250,14 @@ describe("pools that the driver chooses", () => {
     assertEmpty(allocator);
   });
 
-  it("are released when an overlapping pool cannot be released", async () => {
+  it("releases the other pools when releasing an overlapping pool fails", async () => {
     const allocator = builtin();
     const { driver } = faultyDriver(allocator, { ignoreExclude: true, failReleaseAt: 1 });
     await assert.rejects(allocateNetwork(driver, request([], { reserved })), /fault at releasePool/);
     assert.deepEqual([...allocator.pools()], ["LocalDefault/172.17.0.0/16"]);
   });
 
-  it("are not requested more than 256 times", async () => {
+  it("gives up after 256 overlapping pools", async () => {
     const allocator = new BuiltinAllocator({ hostId: "h", localPools: [{ base: "10.0.0.0/8", size: 24 }] });
     const { driver } = faultyDriver(allocator, { ignoreExclude: true });
     await assert.rejects(
@@ -270,7 +270,7 @@ describe("pools that the driver chooses", () => {
     assertEmpty(allocator);
   });
 
-  it("may overlap the host's networks if the user names the subnet, or the scope is global", async () => {
+  it("allows overlap with host networks for an explicit subnet or a global-scope network", async () => {
     const { driver } = faultyDriver(builtin(), { ignoreExclude: true });
     const [named] = await allocateNetwork(driver, request([{ subnet: "172.17.0.0/16" }], { reserved }));
     assert.equal(named?.pool, "172.17.0.0/16");

@@ -10,7 +10,7 @@ function config(subnets: readonly SubnetConfig[], enableIpv4 = true, enableIpv6 
 const any = { subnet: undefined, ipRange: undefined, gateway: undefined, auxAddresses: {} };
 
 describe("parseNetworkConfig", () => {
-  it("asks for a pool of the driver's choice in each family that is enabled", () => {
+  it("lets the driver choose a pool for each enabled address family", () => {
     assert.deepEqual(parseNetworkConfig(config([])), [
       { family: 4, ...any },
       { family: 6, ...any },
@@ -19,12 +19,12 @@ describe("parseNetworkConfig", () => {
     assert.deepEqual(parseNetworkConfig(config([], false, false)), []);
   });
 
-  it("takes a subnet of the length 0 for any subnet", () => {
+  it("treats a /0 subnet as a request for any free subnet", () => {
     const subnets = [{ subnet: "::/0" }, { subnet: "0.0.0.0/0" }];
     assert.deepEqual(parseNetworkConfig(config(subnets)), parseNetworkConfig(config([])));
   });
 
-  it("refuses addresses in any subnet", () => {
+  it("rejects a gateway, IP range or auxiliary address with a /0 subnet", () => {
     for (const subnet of [
       { subnet: "0.0.0.0/0", gateway: "10.0.0.1" },
       { subnet: "0.0.0.0/0", ipRange: "10.0.0.0/24" },
@@ -33,7 +33,7 @@ describe("parseNetworkConfig", () => {
       assert.throws(() => parseNetworkConfig(config([subnet])), /it means any free subnet, so name one/);
   });
 
-  it("reads all parts, IPv4 first, in their canonical forms", () => {
+  it("canonicalizes every field and sorts IPv4 first", () => {
     const subnets = [
       { subnet: "FD00:0::/64", gateway: "fd00:0:0:0::1" },
       {
@@ -63,7 +63,7 @@ describe("parseNetworkConfig", () => {
     assert.deepEqual(pool, { family: 6, ...any, subnet: "fd00::/64", gateway: "fe80::1", auxAddresses });
   });
 
-  it("refuses a subnet of a family that is not enabled", () => {
+  it("rejects a subnet whose address family is disabled", () => {
     const subnets = [{ subnet: "fd00::/64", gateway: "fd00::1" }, { subnet: "10.0.0.0/8" }];
     for (const [ipv4, ipv6, subnet, family] of [
       [true, false, "fd00::/64", 6],
@@ -76,7 +76,7 @@ describe("parseNetworkConfig", () => {
     }
   });
 
-  it("lets two entries ask for any subnet of one size", () => {
+  it("allows two wildcard subnets with the same prefix length", () => {
     assert.equal(
       parseNetworkConfig(config([{ subnet: "0.0.0.0/24" }, { subnet: "0.0.0.0/24" }], true, false)).length,
       2,
@@ -142,13 +142,13 @@ describe("parseNetworkConfig", () => {
     ],
   ];
   for (const [subnet, problems] of refused) {
-    it(`refuses ${JSON.stringify(subnet)}`, () => {
+    it(`rejects ${JSON.stringify(subnet)}`, () => {
       const message = ["invalid network config:", ...problems].join("\n");
       assert.throws(() => parseNetworkConfig(config([subnet])), refusal("INVALID_IPAM_CONFIG", message));
     });
   }
 
-  it("tells of all entries at once", () => {
+  it("reports the problems in all entries together", () => {
     const subnets = [{ subnet: "10.0.0.1/8" }, { subnet: "10.1.0.0/16", gateway: "11.0.0.1" }];
     const message = [
       "invalid network config:",
@@ -159,7 +159,7 @@ describe("parseNetworkConfig", () => {
     assert.throws(() => parseNetworkConfig(config(subnets)), refusal("INVALID_IPAM_CONFIG", message));
   });
 
-  it("keeps an auxiliary address of any name", () => {
+  it("preserves an auxiliary address named __proto__", () => {
     const auxAddresses = Object.fromEntries([["__proto__", "10.0.0.1"]]);
     const [pool] = parseNetworkConfig(config([{ subnet: "10.0.0.0/8", auxAddresses }], true, false));
     assert.deepEqual(Object.entries(pool?.auxAddresses ?? {}), [["__proto__", "10.0.0.1"]]);

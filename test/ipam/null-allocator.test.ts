@@ -29,12 +29,12 @@ describe("NullAllocator", () => {
     [{ subPool: "10.0.0.0/8" }, "null ipam driver does not handle specific address subpool requests"],
   ] as const;
   for (const [init, message] of refused) {
-    it(`refuses ${JSON.stringify(init)}`, () => {
+    it(`rejects ${JSON.stringify(init)}`, () => {
       assert.throws(() => new NullAllocator().requestPool(request(init)), refusal("INVALID_POOL", message));
     });
   }
 
-  it("refuses the ids of unknown pools", () => {
+  it("rejects unknown pool IDs", () => {
     const allocator = new NullAllocator();
     const unknown = refusal("INVALID_POOL", "unknown pool id: LocalDefault/10.0.0.0/8");
     const poolId = "LocalDefault/10.0.0.0/8";

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { renewBindMount } from "../../src/kernel/index.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 
-test("a container gets the new socket in place of the old one, and keeps its other mounts", async (t) => {
+test("replaces a bind-mounted socket in a running container and leaves other mounts alone", async (t) => {
   const folder = temporaryFolder(t);
   const at = (name: string) => join(folder, name);
   for (const name of ["old", "new"]) {

@@ -7,7 +7,7 @@ import { withNetns } from "../netns-fixture.ts";
 
 const loopback = (text: string): Peer => ({ address: parseAddress(text), port: 5353 });
 
-test("openUdpTo() connects a socket in the namespace, from a random port, in both families", async () => {
+test("openUdpTo() connects an IPv4 or IPv6 socket in the namespace from an ephemeral port", async () => {
   await withNetns(1, ([ns]) => {
     ns.exec("ip", "link", "set", "lo", "up");
     const fds = [openUdpTo(ns.path, loopback("127.0.0.1")), openUdpTo(ns.path, loopback("::1"))];
@@ -19,7 +19,7 @@ test("openUdpTo() connects a socket in the namespace, from a random port, in bot
   });
 });
 
-test("a socket that cannot be opened leaves no descriptor open", async () => {
+test("does not leak a file descriptor when opening a socket fails", async () => {
   await withNetns(1, ([ns]) => {
     const peer = loopback("192.0.2.1");
     const table: readonly (readonly [errno: string, open: () => number])[] = [

@@ -44,7 +44,7 @@ const mapped = (to: string, port: number, table = element("a").table): KernelObj
   element: { key: ["a"], data: [to, port] },
 });
 
-test("compare() tells how to change the found object into the wanted one", () => {
+test("compare() returns the kind of change needed to reach the desired state", () => {
   const table4 = { kind: "link", netns: hostNetns, name: "br0" } as const;
   const rows: readonly (readonly [ReturnType<typeof compare>, KernelObject, KernelObject])[] = [
     ["none", bridge(), bridge("br0", { mtu: 9000, mac, alias: "theirs" })],
@@ -107,7 +107,7 @@ test("compare() tells how to change the found object into the wanted one", () =>
     assert.equal(compare(wanted, found), expected, `${JSON.stringify(wanted)} ${JSON.stringify(found)}`);
 });
 
-test("a peer's endpoint is written when the plan changes it, and never because of what the kernel has", () => {
+test("updates a WireGuard peer's endpoint when the plan changes, never because of kernel state", () => {
   const found = { kind: "wireguard-peer", netns: hostNetns, link: "wg", publicKey: "" } as const;
   const endpoint = { address: parseAddress("192.0.2.1"), port: 1 };
   const planned = (attempt: number) => ({
@@ -120,7 +120,7 @@ test("a peer's endpoint is written when the plan changes it, and never because o
   );
 });
 
-test("a WireGuard link is known by its port and its public key", () => {
+test("compares WireGuard devices by port and public key", () => {
   const found = { kind: "wireguard-device", netns: hostNetns, link: "wg", port: 1, publicKey: "a" } as const;
   const wanted = { ...found, privateKey: ipsecState().key };
   assert.deepEqual(

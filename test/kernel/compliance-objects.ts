@@ -28,7 +28,7 @@ export const route = (netns: string, link: string, destination: string, gateway?
   kind: "route",
   netns,
   link,
-  destination: destination as Prefix, // canonical as written below
+  destination: destination as Prefix, // callers pass canonical form
   gateway: gateway as IpAddress | undefined, // likewise
   metric: 0,
 });
@@ -44,7 +44,7 @@ export const table = (netns: string, comment: string): NftTableObject => ({
   netns,
   definition: { family: "inet", table: tableName, comment, sets, chains: {} },
 });
-/** A table of the host whose chain `user` is kept for others; it lets through what the chain does not judge. */
+/** A host table with a preserved `user` chain. Packets that get no verdict there are accepted. */
 export const sharedTable = (comment: string): NftTableObject => ({
   kind: "nft-table",
   netns: hostNetns,
@@ -88,7 +88,7 @@ export const element = (
   element: value,
 });
 
-/** One object of every kind, in the order in which they can be made. */
+/** One object of every kind, in dependency order. */
 export function everything({
   netnsFolder,
   fileFolder,

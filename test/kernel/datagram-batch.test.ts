@@ -13,13 +13,13 @@ const small: DatagramBatchInit = { slots: 4, maxBytes: 64, replyBytes: 256 };
 
 interface Rig {
   readonly fd: number;
-  /** Runs programs in the namespace. */
+  /** Runs a command in the namespace. */
   readonly exec: (command: string, ...args: readonly string[]) => string;
-  /** A client of the socket. */
+  /** Creates a client that sends to the socket. */
   readonly client: () => BurstClient;
 }
 
-/** Runs `work` with a UDP socket in a namespace of its own. */
+/** Runs `work` with a UDP socket in a new network namespace. */
 async function withSocket(work: (rig: Rig) => Promise<void> | void): Promise<void> {
   await withNetns(1, async ([ns]) => {
     ns.exec("ip", "link", "set", "lo", "up");
@@ -40,14 +40,14 @@ async function withSocket(work: (rig: Rig) => Promise<void> | void): Promise<voi
   });
 }
 
-/** Takes what waits as far as the batch goes, and answers each with `reply`. */
+/** Receives one batch of pending datagrams and queues a `reply` to each. */
 function answerAll(batch: DatagramBatch, fd: number, reply: (message: Buffer) => Uint8Array): number {
   const count = batch.receive(fd, Number.POSITIVE_INFINITY);
   for (let slot = 0; slot < count; slot++) batch.reply(fd, slot, reply(batch.message(slot)));
   return count;
 }
 
-test("each datagram is answered to its sender, also in large batches", async () => {
+test("replies to each datagram's sender across multiple batches", async () => {
   await withSocket(async ({ fd, client }) => {
     const batch = new DatagramBatch(small);
     const [a, b] = [client(), client()];
@@ -67,7 +67,7 @@ test("each datagram is answered to its sender, also in large batches", async () 
   });
 });
 
-test("receive() returns at most the requested number; empty datagrams count, long ones are truncated", async () => {
+test("receive() honors the count limit, includes empty datagrams and truncates long ones", async () => {
   await withSocket(({ fd, client }) => {
     const batch = new DatagramBatch(small);
     const one = client();
@@ -97,7 +97,7 @@ test("later datagrams do not overwrite a received message", async () => {
   });
 });
 
-test("a full reply buffer is sent early, and a reply that never fits is dropped", async () => {
+test("flushes early when the reply buffer is full, and drops an oversized reply", async () => {
   await withSocket(async ({ fd, client }) => {
     const batch = new DatagramBatch(small);
     const one = client();
@@ -113,7 +113,7 @@ test("a full reply buffer is sent early, and a reply that never fits is dropped"
   });
 });
 
-test("more replies than slots can be sent", async () => {
+test("sends more replies than the batch has slots", async () => {
   await withSocket(async ({ fd, client }) => {
     const batch = new DatagramBatch(small);
     const one = client();
@@ -128,7 +128,7 @@ test("more replies than slots can be sent", async () => {
   });
 });
 
-test("a refused reply is counted, and the other replies are sent", async () => {
+test("counts a reply that the kernel rejects and still sends the others", async () => {
   await withSocket(async ({ fd, exec, client }) => {
     const [good, bad] = [client(), client()];
     const batch = new DatagramBatch(small);
@@ -140,8 +140,8 @@ test("a refused reply is counted, and the other replies are sent", async () => {
     bad.send("2");
     good.send("3");
     let [answered, refused] = [0, 0];
-    // The kernel may be busy with the rules still, and deliver a moment later.
-    await until("all three were answered", () => {
+    // Delivery may be delayed briefly while the kernel applies the new rules.
+    await until("all three datagrams are answered", () => {
       answered += answerAll(batch, fd, (message) => message);
       refused += batch.flush(fd);
       return answered === 3;
@@ -151,7 +151,7 @@ test("a refused reply is counted, and the other replies are sent", async () => {
   });
 });
 
-test("a datagram that was received by another call can be answered", async () => {
+test("replies to a sender saved from an earlier receive() call", async () => {
   await withSocket(async ({ fd, client }) => {
     const batch = new DatagramBatch(small);
     const [one, other] = [client(), client()];

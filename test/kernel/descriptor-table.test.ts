@@ -1,4 +1,5 @@
-// The table of descriptors never shrinks, so these tests need a process of their own. `process.pid` gets them one.
+// The fd table never shrinks, so these tests need their own process. The test runner gives one to any file
+// that uses `process.pid`.
 import assert from "node:assert/strict";
 import { closeSync, existsSync, openSync, readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -8,14 +9,14 @@ const own = `/proc/${process.pid}`;
 const tableSize = () => Number(/^FDSize:\s*(\d+)/m.exec(readFileSync(`${own}/status`, "utf8"))?.[1]);
 
 for (const grow of [growDescriptorTable, growDescriptorTableSlowly]) {
-  test(`${grow.name} makes room, and opens no descriptor`, async () => {
+  test(`${grow.name} grows the fd table without leaving a descriptor open`, async () => {
     const highest = tableSize();
     await grow(highest);
     assert.ok(tableSize() > highest);
     assert.equal(existsSync(`${own}/fd/${highest}`), false);
   });
 
-  test(`${grow.name} leaves an open descriptor alone, and takes a number above the limit`, async (t) => {
+  test(`${grow.name} leaves an open descriptor intact and tolerates a number above the fd limit`, async (t) => {
     const fd = openSync(`${own}/status`, "r");
     t.after(() => closeSync(fd));
     await grow(fd);

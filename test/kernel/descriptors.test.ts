@@ -19,7 +19,7 @@ import {
 import * as sys from "../../src/kernel/syscalls.ts";
 import { withNetns } from "../netns-fixture.ts";
 
-test("only one process can lock a file, and the file contains its pid", () => {
+test("a file lock is exclusive and records the owner's PID", () => {
   const folder = mkdtempSync(path.join(tmpdir(), "lock-"));
   const file = path.join(folder, "lock");
   try {
@@ -45,7 +45,7 @@ test("only one process can lock a file, and the file contains its pid", () => {
   }
 });
 
-test("a lock is not taken for that of a file with the same inode number on another disk", () => {
+test("distinguishes locks on files with the same inode number on different filesystems", () => {
   const folder = mkdtempSync(path.join(realpathSync(tmpdir()), "lock-"));
   const [disk, other] = [path.join(folder, "disk"), path.join(folder, "other")];
   try {
@@ -62,7 +62,7 @@ test("a lock is not taken for that of a file with the same inode number on anoth
   }
 });
 
-test("only one process can lock a network namespace, and only root can", () =>
+test("a network namespace lock is exclusive and requires root", () =>
   withNetns(2, ([a, b]) => {
     assert.equal(netnsLockHolder(a.path), undefined);
     const fd = lockNetns(a.path);
@@ -82,7 +82,7 @@ test("only one process can lock a network namespace, and only root can", () =>
     );
   }));
 
-test("a new program inherits no descriptor of a file below the folder, but descriptors of other files", () => {
+test("sets close-on-exec only on descriptors for files under the given directory", () => {
   const folder = mkdtempSync(path.join(tmpdir(), "close-on-exec-"));
   const fds = ["kept/file", "kept-not"].map((name) => {
     execFileSync("install", ["-D", "/dev/null", path.join(folder, name)]);

@@ -1,17 +1,17 @@
 import type { TestNetns } from "../netns-fixture.ts";
 
-/** A flow through a published port, as DNAT leaves it. */
+/** A conntrack flow to a published port, after DNAT. */
 export interface PublishedFlow {
   readonly protocol: "tcp" | "udp" | "sctp";
-  /** Where the client sends to. */
+  /** The original destination address. */
   readonly to: string;
   readonly port: number;
-  /** The sandbox's address. */
+  /** The container's address. */
   readonly behind: string;
   readonly client: string;
 }
 
-/** Puts a flow into a namespace's table, by conntrack(8). */
+/** Inserts a flow into the namespace's conntrack table using conntrack(8). */
 export function insertFlow(host: TestNetns, flow: PublishedFlow, ...more: readonly string[]): void {
   const { protocol, to, port, behind, client } = flow;
   const state = { tcp: ["--state", "ESTABLISHED"], udp: [], sctp: ["--state", "ESTABLISHED"] }[protocol];

@@ -59,7 +59,7 @@ const everything = [
   ipsecPolicy(),
 ];
 
-test("every object has a unique identity, which does not depend on its value", () => {
+test("every kernel object has a unique identity that is independent of its value", () => {
   assert.equal(new Set(everything.map(identityOf)).size, everything.length);
   assert.equal(identityOf(bridge("br0", { mtu: 1 })), identityOf(adopted("br0")));
   assert.equal(identityOf(sysctl("k", "1")), identityOf(sysctl("k", "2", "br0")));
@@ -71,7 +71,7 @@ test("every object has a unique identity, which does not depend on its value", (
   assert.equal(identityOf(table(hostNetns, "a")), identityOf(table(hostNetns, "b")));
 });
 
-test("an element's identity uses its key in normal form", () => {
+test("a set element's identity uses its normalized key", () => {
   const keyed = (type: NftElementObject["type"], ...key: readonly KeyPart[]) =>
     identityOf({ ...element("a"), type, element: { key } });
   const nets = { key: ["ipv4_addr"], interval: true } as const;
@@ -90,7 +90,11 @@ test("an element's identity uses its key in normal form", () => {
   for (const [one, same] of rows) assert.equal(one, same);
   assert.equal(new Set(rows.flat()).size, rows.length);
   for (const bad of [["nonsense/99"], ["10.0.0.1", "one too many"], [{ from: "10.0.0.9", to: "10.0.0.1" }]])
-    assert.match(keyed(nets, ...bad), /^nft-element/, "what does not fit is refused when it is added");
+    assert.match(
+      keyed(nets, ...bad),
+      /^nft-element/,
+      "an invalid key is only rejected when the element is added",
+    );
 });
 
 test("containersOf() returns the objects that must exist first", () => {
@@ -125,11 +129,11 @@ test("containersOf() returns the objects that must exist first", () => {
   assert.deepEqual(alsoProvides(bridge()), []);
 });
 
-test("removedWith() returns only containers whose deletion removes the object at once", () => {
-  assert.deepEqual(removedWith(veth()), []); // its namespace takes it some time later
+test("removedWith() returns only the parents whose deletion removes the object synchronously", () => {
+  assert.deepEqual(removedWith(veth()), []); // netns cleanup is asynchronous
   const moved = bridge("eth0", { netns: sandbox, spec: { type: "moved", from: "tap0" } });
-  assert.deepEqual(removedWith(moved), []); // it has to be given back first
-  // Its namespace takes it some time later: until then it answers on its parent's wire.
+  assert.deepEqual(removedWith(moved), []); // must be moved back first
+  // Namespace cleanup is asynchronous, and until then the link still responds on the parent's network.
   assert.deepEqual(removedWith(macvlan("bridge")), [linkIdentity(hostNetns, "eth9")]);
   assert.deepEqual(removedWith(ipvlan("l2", "bridge")), [linkIdentity(hostNetns, "eth9")]);
   assert.deepEqual(removedWith(vlan(10)), [linkIdentity(hostNetns, "eth9")]);

@@ -25,29 +25,29 @@ import {
   up,
 } from "./compliance-objects.ts";
 
-/** A host of a test's own: the kernel, and the hand of somebody who is not weft. */
+/** An isolated test host: its kernel, plus helpers that make changes from outside weft. */
 export interface KernelHost {
   readonly kernel: Kernel;
   readonly netnsFolder: string;
   readonly fileFolder: string;
-  /** Makes a link in the host's namespace that others can move. */
+  /** Creates a movable link in the host namespace that weft does not own. */
   addStrangersLink(name: string): void;
-  /** Gives a link of the host an address. */
+  /** Adds an address to a host link. */
   addStrangersAddress(link: string, address: string): void;
-  /** Makes a base chain on the forward hook, and its table. */
+  /** Creates a table with a base chain on the forward hook. */
   addStrangersChain(family: "ip" | "ip6" | "inet", table: string, chain: string): void;
-  /** Takes it away with its table. */
+  /** Deletes the chain and its table. */
   removeStrangersChain(family: "ip" | "ip6" | "inet", table: string, chain: string): void;
-  /** Puts a rule into the chain that {@link sharedTable} keeps. */
+  /** Adds a rule to the `user` chain of {@link sharedTable}. */
   addUsersRule(): void;
-  /** How many rules are in it. */
+  /** Returns the number of rules in the `user` chain. */
   usersRules(): number;
 }
 
-/** Gives a test its host, and takes it down after. */
+/** Runs `work` on a fresh host and tears the host down afterward. */
 export type OnHost = (work: (host: KernelHost) => Promise<void>) => Promise<void>;
 
-/** How operations end: "done", "skipped" or the errno's name. */
+/** Applies the operations and returns each result: "done", "skipped" or an errno name. */
 export async function outcomes(
   { kernel }: KernelHost,
   ...operations: readonly Operation[]
@@ -56,11 +56,9 @@ export async function outcomes(
   return ends.map((end) => (isKernelError(end) ? end.errnoName : (end ?? "done")));
 }
 
-/** What makes an object. */
 export const create = (object: KernelObject): Operation => ({ op: "create", object });
-/** What deletes it. */
 export const remove = (object: KernelObject): Operation => ({ op: "delete", object });
-/** The same end for each. */
+/** Repeats an expected result once per operation. */
 export const all = (operations: readonly unknown[], end: string) => operations.map(() => end);
 
 async function reading(host: KernelHost, lookUp: readonly KernelObject[]) {
@@ -69,7 +67,7 @@ async function reading(host: KernelHost, lookUp: readonly KernelObject[]) {
   return new Map(found.map((one) => [identityOf(one.object), one]));
 }
 
-/** How each object stands: "right", "absent" or how it would have to be mended. */
+/** Returns each object's state: "right", "absent" or the kind of change it needs. */
 export async function states(host: KernelHost, objects: readonly KernelObject[]): Promise<readonly string[]> {
   const found = await reading(host, objects);
   return objects.map((object) => {
@@ -80,7 +78,7 @@ export async function states(host: KernelHost, objects: readonly KernelObject[])
   });
 }
 
-/** What carries weft's mark. */
+/** Returns the identities of all objects marked as owned by weft. */
 export async function marked(host: KernelHost): Promise<readonly string[]> {
   return [...(await reading(host, []))]
     .filter(([, one]) => one.marked)
@@ -88,7 +86,7 @@ export async function marked(host: KernelHost): Promise<readonly string[]> {
     .sort();
 }
 
-/** What every kernel must do. */
+/** Conformance tests for every `Kernel` implementation. */
 export function kernelCompliance(name: string, onHost: OnHost): void {
   const on = (sentence: string, work: (host: KernelHost) => Promise<void>) =>
     test(`${name}: ${sentence}`, () => onHost(work));
@@ -104,26 +102,23 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     const back = objects.toReversed();
     assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"));
     assert.deepEqual(await marked(host), []);
-    assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"), "what is gone");
+    assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"), "deletion is idempotent");
   });
 
-  on(
-    "links, namespaces, tables and IPsec policies cannot be created twice, all other objects can",
-    async (host) => {
-      const objects = everything(host);
-      await host.kernel.apply(objects.map(create));
-      const once = new Set(["link", "netns", "nft-table", "ipsec-policy"]);
-      for (const object of objects)
-        assert.deepEqual(
-          await outcomes(host, create(object)),
-          [once.has(object.kind) ? "EEXIST" : "done"],
-          identityOf(object),
-        );
-      assert.deepEqual(await states(host, objects), all(objects, "right"));
-    },
-  );
+  on("creation is idempotent, except for links, namespaces, tables and IPsec policies", async (host) => {
+    const objects = everything(host);
+    await host.kernel.apply(objects.map(create));
+    const once = new Set(["link", "netns", "nft-table", "ipsec-policy"]);
+    for (const object of objects)
+      assert.deepEqual(
+        await outcomes(host, create(object)),
+        [once.has(object.kind) ? "EEXIST" : "done"],
+        identityOf(object),
+      );
+    assert.deepEqual(await states(host, objects), all(objects, "right"));
+  });
 
-  on("impossible operations are refused, and later operations are skipped", async (host) => {
+  on("rejects an invalid operation and skips the rest", async (host) => {
     const box = `${host.netnsFolder}/box`;
     const nowhere = `${host.netnsFolder}/nowhere`;
     const pair = (netns: string, peer: string): KernelObject => ({
@@ -206,7 +201,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       ["ENETDOWN", create(route(hostNetns, "down0", "fd08::/64"))],
     ];
     const before = await marked(host);
-    // Links after one another go to the kernel together; a file does not.
+    // Follow up with a file, because consecutive link operations would be sent as one batch.
     const after = create({ kind: "file", path: `${host.fileFolder}/after/file`, content: "" });
     for (const [errno, operation] of rows)
       assert.deepEqual(
@@ -217,7 +212,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.deepEqual(await marked(host), before);
   });
 
-  on("objects are changed in place where possible, and other properties stay", async (host) => {
+  on("updates objects in place without affecting the others", async (host) => {
     const objects = everything(host);
     const box = `${host.netnsFolder}/box`;
     await host.kernel.apply(objects.map(create));
@@ -231,7 +226,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       fdb("vx0", "192.0.2.9"),
       neighbour("ov0", "10.88.0.3", "02:42:0a:58:00:09"),
       neighbour("ov0", "fd88::3", "02:42:0a:58:00:09"),
-      bridge("ov0", { mac: parseMac("02:57:00:00:00:01"), mtu: 1350 }), // it keeps its neighbours
+      bridge("ov0", { mac: parseMac("02:57:00:00:00:01"), mtu: 1350 }), // keeps its neighbors
       ipsecPolicy(0x2000),
     ];
     for (const object of changes) {
@@ -245,65 +240,57 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.deepEqual(await states(host, rest), all(rest, "right"));
   });
 
-  on(
-    "a link loses IPv6 with an MTU below 1280, and gets initial settings with a larger one",
-    async (host) => {
-      const box = `${host.netnsFolder}/box`;
-      const setting = (netns: string, link: string, name: string, value: string): KernelObject => ({
-        kind: "sysctl",
-        netns,
-        key: `net/ipv6/conf/${link}/${name}`,
-        value,
-        link,
-      });
-      const br0 = (mtu: number) => bridge("br0", { mtu });
-      const pair: LinkObject = {
-        ...bridge("veth0"),
-        spec: { type: "veth", peer: { netns: box, name: "eth0" } },
-      };
-      const small: LinkObject = { ...pair, mtu: 1000 };
-      const theirs = [
-        setting(hostNetns, "veth0", "disable_ipv6", "1"),
-        setting(box, "eth0", "disable_ipv6", "1"),
-      ];
-      await host.kernel.apply([{ kind: "netns", netns: box } as const, small].map(create));
-      for (const one of theirs) assert.deepEqual(await outcomes(host, create(one)), ["ENOENT"]);
-      assert.deepEqual(await states(host, theirs), ["absent", "absent"]);
-      assert.deepEqual(
-        await outcomes(host, { op: "change", object: { ...pair, mtu: 1500 }, former: small }),
-        ["done"],
-      );
-      assert.deepEqual(await states(host, theirs), ["in-place", "in-place"]);
-      assert.deepEqual(await outcomes(host, ...theirs.map(create)), ["done", "done"]);
+  on("an MTU below 1280 disables IPv6 on a link, and raising it resets the IPv6 sysctls", async (host) => {
+    const box = `${host.netnsFolder}/box`;
+    const setting = (netns: string, link: string, name: string, value: string): KernelObject => ({
+      kind: "sysctl",
+      netns,
+      key: `net/ipv6/conf/${link}/${name}`,
+      value,
+      link,
+    });
+    const br0 = (mtu: number) => bridge("br0", { mtu });
+    const pair: LinkObject = {
+      ...bridge("veth0"),
+      spec: { type: "veth", peer: { netns: box, name: "eth0" } },
+    };
+    const small: LinkObject = { ...pair, mtu: 1000 };
+    const theirs = [
+      setting(hostNetns, "veth0", "disable_ipv6", "1"),
+      setting(box, "eth0", "disable_ipv6", "1"),
+    ];
+    await host.kernel.apply([{ kind: "netns", netns: box } as const, small].map(create));
+    for (const one of theirs) assert.deepEqual(await outcomes(host, create(one)), ["ENOENT"]);
+    assert.deepEqual(await states(host, theirs), ["absent", "absent"]);
+    assert.deepEqual(await outcomes(host, { op: "change", object: { ...pair, mtu: 1500 }, former: small }), [
+      "done",
+    ]);
+    assert.deepEqual(await states(host, theirs), ["in-place", "in-place"]);
+    assert.deepEqual(await outcomes(host, ...theirs.map(create)), ["done", "done"]);
 
-      const four = address(hostNetns, "br0", "10.6.0.1/24");
-      const isUp = up(hostNetns, "br0");
-      const six = [
-        setting(hostNetns, "br0", "accept_ra", "0"),
-        setting(hostNetns, "br0", "autoconf", "0"),
-        address(hostNetns, "br0", "fd06::1/64"),
-        route(hostNetns, "br0", "fd07::/64"),
-      ];
-      const steps = [br0(1500), four, isUp, ...six];
-      assert.deepEqual(await outcomes(host, ...steps.map(create)), all(steps, "done"));
-      assert.deepEqual(await outcomes(host, { op: "change", object: br0(1279), former: br0(1500) }), [
-        "done",
-      ]);
-      assert.deepEqual(await states(host, [br0(1279), four, isUp]), ["right", "right", "right"]);
-      assert.deepEqual(await states(host, six), all(six, "absent"));
-      const refusals = await Promise.all(six.map(async (one) => (await outcomes(host, create(one)))[0]));
-      assert.deepEqual(refusals, ["ENOENT", "ENOENT", "EINVAL", "ENODEV"]);
-      assert.deepEqual(await outcomes(host, { op: "change", object: br0(1280), former: br0(1279) }), [
-        "done",
-      ]);
-      assert.deepEqual(await states(host, six), ["in-place", "in-place", "absent", "absent"]);
-      assert.deepEqual(await outcomes(host, ...six.map(create)), all(six, "done"));
-      assert.deepEqual(
-        await states(host, [...steps.slice(1), ...theirs]),
-        all([...steps.slice(1), ...theirs], "right"),
-      );
-    },
-  );
+    const four = address(hostNetns, "br0", "10.6.0.1/24");
+    const isUp = up(hostNetns, "br0");
+    const six = [
+      setting(hostNetns, "br0", "accept_ra", "0"),
+      setting(hostNetns, "br0", "autoconf", "0"),
+      address(hostNetns, "br0", "fd06::1/64"),
+      route(hostNetns, "br0", "fd07::/64"),
+    ];
+    const steps = [br0(1500), four, isUp, ...six];
+    assert.deepEqual(await outcomes(host, ...steps.map(create)), all(steps, "done"));
+    assert.deepEqual(await outcomes(host, { op: "change", object: br0(1279), former: br0(1500) }), ["done"]);
+    assert.deepEqual(await states(host, [br0(1279), four, isUp]), ["right", "right", "right"]);
+    assert.deepEqual(await states(host, six), all(six, "absent"));
+    const refusals = await Promise.all(six.map(async (one) => (await outcomes(host, create(one)))[0]));
+    assert.deepEqual(refusals, ["ENOENT", "ENOENT", "EINVAL", "ENODEV"]);
+    assert.deepEqual(await outcomes(host, { op: "change", object: br0(1280), former: br0(1279) }), ["done"]);
+    assert.deepEqual(await states(host, six), ["in-place", "in-place", "absent", "absent"]);
+    assert.deepEqual(await outcomes(host, ...six.map(create)), all(six, "done"));
+    assert.deepEqual(
+      await states(host, [...steps.slice(1), ...theirs]),
+      all([...steps.slice(1), ...theirs], "right"),
+    );
+  });
 
   on("a new definition replaces a table and deletes its elements", async (host) => {
     const [first, second] = [table(hostNetns, "first"), table(hostNetns, "second")];
@@ -316,7 +303,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.deepEqual(await states(host, [second, first, a, b]), ["right", "rebuild", "absent", "right"]);
   });
 
-  on("an object is deleted together with its container", async (host) => {
+  on("deleting a link or namespace deletes the objects that depend on it", async (host) => {
     const objects = everything(host);
     await host.kernel.apply(objects.map(create));
     const bound = objects.filter(
@@ -338,7 +325,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   });
 
   on(
-    "a link that leaves its bridge loses its entries there, and a link that goes down its neighbours",
+    "a link loses its FDB entries when it leaves the bridge, and its neighbors when it goes down",
     async (host) => {
       const is = async (...absent: readonly KernelObject[]) =>
         assert.deepEqual(
@@ -353,14 +340,14 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       await is();
       assert.deepEqual(await outcomes(host, ...port.map(remove)), ["done"]);
       await is(...port, fdb("vx0"));
-      assert.deepEqual(await outcomes(host, remove(fdb("vx0"))), ["done"], "what is gone");
+      assert.deepEqual(await outcomes(host, remove(fdb("vx0"))), ["done"], "deletion is idempotent");
       assert.deepEqual(await outcomes(host, ...port.map(create), create(fdb("vx0"))), ["done", "done"]);
       await host.kernel.apply([remove(up(hostNetns, "ov0")), create(up(hostNetns, "ov0"))]);
       await is(...neighbours);
     },
   );
 
-  on("many links are deleted at once, but not another program's link with one of the names", async (host) => {
+  on("bulk link deletion skips a third-party link with a matching name", async (host) => {
     const links = ["a0", "b0", "c0", "d0"].map((one) => bridge(one));
     await host.kernel.apply(links.slice(0, 3).map(create));
     host.addStrangersLink("d0");
@@ -376,7 +363,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.deepEqual(await states(host, [stranger]), ["right"]);
   });
 
-  on("an adopted link stays when it is deleted, with its former addresses", async (host) => {
+  on("deleting an adopted link keeps the link and its original IPv4 address", async (host) => {
     const link = bridge("ext0", { spec: { type: "adopted" } });
     const own = [address(hostNetns, "ext0", "10.7.0.1/24"), up(hostNetns, "ext0")];
     const before = [address(hostNetns, "ext0", "10.6.0.1/24"), address(hostNetns, "ext0", "fd06::1/64")];
@@ -385,15 +372,15 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     host.addStrangersAddress("ext0", "fd06::1/64");
     const steps = [link, ...own, ...before];
     assert.deepEqual(await outcomes(host, ...steps.map(create)), all(steps, "done"));
-    assert.deepEqual(await marked(host), own.slice(0, 1).map(identityOf), "what was there stays unmarked");
+    assert.deepEqual(await marked(host), own.slice(0, 1).map(identityOf), "existing addresses stay unmarked");
     assert.deepEqual(await states(host, steps), all(steps, "right"));
     await host.kernel.apply([...own.map(remove), remove(link)]);
-    // Linux takes the IPv6 addresses of a link that goes down.
+    // Linux removes a link's IPv6 addresses when it goes down.
     const stays = [link, ...before.slice(0, 1)];
     assert.deepEqual(await states(host, [...stays, ...own]), ["right", "right", "absent", "absent"]);
   });
 
-  on("a moved link gets its new name, and returns under its old name", async (host) => {
+  on("renames a link moved into a namespace, and restores the name when it is moved back", async (host) => {
     const box = `${host.netnsFolder}/box`;
     const mac = parseMac("02:00:00:00:00:07");
     const moved: LinkObject = {
@@ -411,11 +398,11 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.deepEqual(await states(host, [old, ...steps]), ["absent", ...all(steps, "right")]);
     assert.deepEqual(await outcomes(host, remove(moved)), ["done"]);
     assert.deepEqual(await states(host, [old, moved, ...inside]), ["right", "absent", "absent", "absent"]);
-    assert.deepEqual(await outcomes(host, remove(moved)), ["done"], "what is gone");
+    assert.deepEqual(await outcomes(host, remove(moved)), ["done"], "deletion is idempotent");
     assert.deepEqual(await outcomes(host, create(moved), remove(moved)), ["done", "done"]);
   });
 
-  on("operations on a rule set succeed or fail together", async (host) => {
+  on("applies nftables operations atomically", async (host) => {
     const ports = (address: string) =>
       element(hostNetns, "ports", { key: ["192.0.2.1", "tcp", 80], data: [address, 80] });
     await host.kernel.apply([table(hostNetns, "first"), ports("10.0.0.2")].map(create));
@@ -428,7 +415,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.deepEqual(await states(host, steps), ["absent", "recreate", "absent"]);
   });
 
-  on("every refused operation of a transaction has its own error", async (host) => {
+  on("reports a separate error for each rejected operation in a transaction", async (host) => {
     const pool = (text: string) => element(hostNetns, "pools", { key: [text] });
     const ports = (address: string, port: number) =>
       element(hostNetns, "ports", { key: ["192.0.2.1", "tcp", port], data: [address, 80] });
@@ -467,14 +454,14 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.deepEqual(await states(host, [second, a, b]), ["right", "absent", "right"]);
   });
 
-  on("a kept chain survives a rebuild of its table, and is deleted with the table", async (host) => {
+  on("a preserved user chain survives a table rebuild but is deleted with the table", async (host) => {
     const [first, second] = [sharedTable("first"), sharedTable("second")];
     const ifs = (name: string): NftElementObject => ({ ...element(hostNetns, "ifs", { key: [name] }) });
     await host.kernel.apply([first, ifs("a")].map(create));
     assert.deepEqual(await states(host, [first]), ["right"]);
     host.addUsersRule();
     assert.equal(host.usersRules(), 1);
-    assert.deepEqual(await states(host, [first, ifs("a")]), ["right", "right"], "their rules are not judged");
+    assert.deepEqual(await states(host, [first, ifs("a")]), ["right", "right"], "user rules are ignored");
     assert.deepEqual(await states(host, [second]), ["rebuild"]);
     const rebuild: Operation = { op: "change", object: second, former: first };
     assert.deepEqual(await outcomes(host, rebuild, create(ifs("b"))), ["done", "done"]);
@@ -499,7 +486,11 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       const second: Place = ["ip6", "filter", "FORWARD"];
       const chains: readonly Place[] = [["ip", "filter", "FORWARD"], second, ["inet", "theirs", "judge"]];
       const rules = chains.map(([family, table, chain]) => acceptRule(family, table, chain));
-      assert.deepEqual(await outcomes(host, ...rules.map(remove)), all(rules, "done"), "no chain, no rule");
+      assert.deepEqual(
+        await outcomes(host, ...rules.map(remove)),
+        all(rules, "done"),
+        "the chains don't exist yet",
+      );
       assert.deepEqual(await outcomes(host, ...rules.map(create)), all(rules, "ENOENT"));
       for (const chain of chains) host.addStrangersChain(...chain);
       assert.deepEqual(await marked(host), []);
@@ -517,7 +508,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     },
   );
 
-  on("deleting a missing object hides no error of the same transaction", async (host) => {
+  on("deleting a missing object does not mask other errors in the transaction", async (host) => {
     await host.kernel.apply([create(table(hostNetns, "first"))]);
     const gone = element(hostNetns, "ifs", { key: ["gone"] });
     const unmade = { ...element(hostNetns, "ifs", { key: ["x"] }), set: "unmade" };
@@ -538,7 +529,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     ]);
   });
 
-  on("a missing namespace is left out of the result of read()", async (host) => {
+  on("read() skips a missing namespace", async (host) => {
     const nowhere = `${host.netnsFolder}/nowhere`;
     const lookUp: readonly KernelObject[] = [
       { kind: "sysctl", netns: nowhere, key: "net/ipv4/ip_forward", value: "1" },
@@ -547,9 +538,9 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   });
 }
 
-/** What every kernel with ESP must do. */
+/** Conformance tests for `Kernel` implementations that support ESP. */
 export function ipsecStateCompliance(name: string, onHost: OnHost): void {
-  test(`${name}: an IPsec state is created once, read back with its key, and deleted`, () =>
+  test(`${name}: creates an IPsec state only once, reads it back with its key and deletes it`, () =>
     onHost(async (host) => {
       const objects = [ipsecState(0x1000), ipsecState(0xffff_ffff)];
       const identities = objects.map(identityOf).sort();

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { errnoName, isKernelError, KernelError } from "../../src/kernel/kernel-error.ts";
 
-test("errnoName() returns the first name in the kernel's headers", () => {
+test("errnoName() returns the canonical name from the kernel headers", () => {
   const table: readonly (readonly [number, string])[] = [
     [1, "EPERM"],
     [11, "EAGAIN"],
@@ -14,13 +14,13 @@ test("errnoName() returns the first name in the kernel's headers", () => {
   for (const [errno, name] of table) assert.equal(errnoName(errno), name);
 });
 
-test("the message contains the call, the object, the errno and the kernel's own message", () => {
+test("the error message includes the call, object, errno and kernel message", () => {
   const error = new KernelError({ errno: 17, call: "RTM_NEWLINK", object: "link br0", words: "File exists" });
   assert.equal(error.message, "RTM_NEWLINK link br0: EEXIST (File exists)");
   assert.equal(error.code, "KERNEL");
 });
 
-test("the message gives advice if the request was not at fault", () => {
+test("the error message suggests a fix for a host problem such as EMFILE", () => {
   const error = new KernelError({ errno: 24, call: "socket", object: "domain 2 protocol 0" });
   assert.equal(
     error.message,

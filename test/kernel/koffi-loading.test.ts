@@ -8,14 +8,14 @@ import { temporaryFolder } from "../store/temporary-folder.ts";
 
 const program = fileURLToPath(new URL("./koffi-loading-program.js", import.meta.url));
 
-test("the exit of a process waits for threads that load koffi", (t) => {
+test("process exit waits for threads that are loading koffi", (t) => {
   const file = join(temporaryFolder(t), "done");
   const { status, signal, stderr } = spawnSync(process.execPath, [program, file], { encoding: "utf8" });
   assert.deepEqual({ status, signal, stderr }, { status: 3, signal: null, stderr: "" });
   assert.equal(readFileSync(file, "utf8"), "loaded");
 });
 
-test("a process that exits while the resolver's thread starts keeps its exit status", () => {
+test("preserves the exit code when exiting while the resolver thread is starting", () => {
   const dns = new URL("../../src/dns/index.js", import.meta.url).href;
   const ends = [60, 70, 80, 90, 100, 110].map((ms) => {
     const source = `import { RestartingResolver } from ${JSON.stringify(dns)}; new RestartingResolver(); setTimeout(() => process.exit(3), ${ms});`;

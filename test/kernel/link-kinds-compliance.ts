@@ -60,7 +60,7 @@ const port = (name: string, master: string): KernelObject => ({
   isolated: false,
 });
 
-/** Two sandboxes, and a link of the host's that is nobody's yet and up. */
+/** Creates two namespaces and brings up an unused host link, eth9. */
 async function prepared(host: KernelHost) {
   const [box, second] = [`${host.netnsFolder}/box`, `${host.netnsFolder}/second`];
   host.addStrangersLink("eth9");
@@ -74,7 +74,7 @@ async function prepared(host: KernelHost) {
   return { box, second, before: await marked(host) };
 }
 
-/** They are made, read as they were made and marked, made twice refused, deleted, and nothing is left. */
+/** Checks the full lifecycle: create, read back, reject duplicate links, and delete cleanly. */
 async function comeAndGo(host: KernelHost, before: readonly string[], objects: readonly KernelObject[]) {
   assert.deepEqual(await outcomes(host, ...objects.map(create)), all(objects, "done"));
   assert.deepEqual(await states(host, objects), all(objects, "right"));
@@ -85,7 +85,7 @@ async function comeAndGo(host: KernelHost, before: readonly string[], objects: r
   const back = objects.toReversed();
   assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"));
   assert.deepEqual(await marked(host), before);
-  assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"), "what is gone");
+  assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"), "deletion is idempotent");
 }
 
 function sentences(name: string, host: OnHost) {
@@ -93,11 +93,11 @@ function sentences(name: string, host: OnHost) {
     test(`${name}: ${sentence}`, () => host(work));
 }
 
-/** What every kernel must do about macvlan. */
+/** macvlan conformance tests for every `Kernel` implementation. */
 export function macvlanCompliance(name: string, given: OnHost): void {
   const on = sentences(name, given);
 
-  on("macvlans are created in their sandboxes, read back unchanged, and deleted", async (host) => {
+  on("macvlans are created in their namespaces, read back unchanged, and deleted", async (host) => {
     const { box, second, before } = await prepared(host);
     await comeAndGo(host, before, [
       link(box, "eth0", macvlan("bridge"), { mtu: 1400, mac: parseMac("02:42:0a:00:00:02") }),
@@ -125,7 +125,7 @@ export function macvlanCompliance(name: string, given: OnHost): void {
     ]);
   });
 
-  on("a parent allows no other macvlan beside passthru, and no bridge beside macvlans", async (host) => {
+  on("a passthru macvlan is exclusive, and a macvlan parent cannot be a bridge port", async (host) => {
     const { box, second } = await prepared(host);
     const [through, shared] = [
       link(box, "eth0", macvlan("passthru")),
@@ -160,7 +160,7 @@ export function macvlanCompliance(name: string, given: OnHost): void {
   });
 }
 
-/** What every kernel must do about dummy links, VLANs and ipvlan. */
+/** Dummy link, VLAN and ipvlan conformance tests for every `Kernel` implementation. */
 export function linkKindsCompliance(name: string, given: OnHost): void {
   const on = sentences(name, given);
 
@@ -179,7 +179,7 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
     ]);
   });
 
-  on("a parent allows each VLAN once, and none is up while the parent is down", async (host) => {
+  on("rejects a duplicate VLAN ID, and bringing a VLAN up while its parent is down", async (host) => {
     await prepared(host);
     const [first, again, orphan] = [
       onHost("eth9.10", vlan(10)),
@@ -201,7 +201,7 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
     assert.deepEqual(await outcomes(host, create(up(hostNetns, "dm1.5"))), ["ENETDOWN"]);
   });
 
-  on("ipvlans are created in their sandboxes, read back unchanged, and deleted", async (host) => {
+  on("ipvlans are created in their namespaces, read back unchanged, and deleted", async (host) => {
     const { box, second, before } = await prepared(host);
     for (const mode of ["l2", "l3", "l3s"] as const)
       for (const flag of ["bridge", "private", "vepa"] as const)
@@ -214,7 +214,7 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
         ]);
   });
 
-  on("all ipvlans of a parent share the mode and flag that were set last", async (host) => {
+  on("all ipvlans on a parent share the most recently set mode and flag", async (host) => {
     const { box, second } = await prepared(host);
     const [first, later] = [
       link(box, "eth0", ipvlan("l2", "bridge")),
@@ -229,7 +229,7 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
     assert.deepEqual(await states(host, [elsewhere]), ["recreate"]);
   });
 
-  on("a parent allows VLANs beside macvlans, ipvlans or a bridge", async (host) => {
+  on("VLANs can share a parent with macvlans, ipvlans or a bridge", async (host) => {
     const { box, second } = await prepared(host);
     const [mine, theirs] = [
       link(box, "eth0", ipvlan("l2", "bridge")),
@@ -247,7 +247,7 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
     assert.deepEqual(await states(host, [tagged]), ["right"]);
   });
 
-  on("links on a VLAN are deleted with it, and links on its parent stay", async (host) => {
+  on("deleting a VLAN deletes its child links but not its siblings", async (host) => {
     const { box, second } = await prepared(host);
     const [parent, sub] = [onHost("dm0", { type: "dummy" }), onHost("dm0.10", vlan(10, { parent: "dm0" }))];
     const [above, beside] = [

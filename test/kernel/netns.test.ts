@@ -18,7 +18,7 @@ import { withNetns } from "../netns-fixture.ts";
 
 const own = () => readlinkSync("/proc/thread-self/ns/net");
 
-test("inNetns() runs work in the namespace and returns the thread, also after an error", async () => {
+test("inNetns() runs a callback in the namespace and switches back, even if it throws", async () => {
   await withNetns(1, ([ns]) => {
     const home = own();
     const inside = inNetns(ns.fd, own);
@@ -37,7 +37,7 @@ test("inNetns() runs work in the namespace and returns the thread, also after an
   });
 });
 
-test("isNetns() recognises a mounted namespace, not a plain file", async () => {
+test("isNetns() distinguishes a mounted namespace from a plain file", async () => {
   await withNetns(2, ([a, b]) => {
     const folder = path.dirname(a.path);
     const plain = path.join(folder, "plain");
@@ -56,7 +56,7 @@ test("isNetns() recognises a mounted namespace, not a plain file", async () => {
   });
 });
 
-test("a namespace can belong to a user namespace of its own, which maps every id to itself", async () => {
+test("createNetns() can create an owning user namespace with an identity ID mapping", async () => {
   const ownerOf = (netns: string) => {
     const fd = openOwnerOfNetns(netns);
     try {
@@ -88,7 +88,7 @@ test("a namespace can belong to a user namespace of its own, which maps every id
   });
 });
 
-test("a namespace cannot be created twice, but can be removed twice", async () => {
+test("creating a namespace twice fails, but removing it is idempotent", async () => {
   await withNetns(1, ([ns]) => {
     const other = path.join(path.dirname(ns.path), "other");
     createNetns(other);
@@ -107,7 +107,7 @@ test("a namespace cannot be created twice, but can be removed twice", async () =
   });
 });
 
-test("requireRoot() names the capabilities that root lacks", () => {
+test("requireRoot() lists the missing capabilities", () => {
   const url = new URL("../../src/kernel/index.js", import.meta.url); // the compiled file
   const program = `import(${JSON.stringify(url)}).then(({ requireRoot }) => {
     try { requireRoot(); console.log("accepted"); } catch (error) { console.log(error.code, error.message); }

@@ -5,7 +5,7 @@ import { withNetns } from "../netns-fixture.ts";
 import { sendFrom } from "../packets/index.ts";
 
 for (const address of ["127.0.0.1", "::1"])
-  test(`a capture has the whole packets from and to its ports at ${address}, and no others`, () =>
+  test(`captures full packets on ${address}, only to and from the selected ports`, () =>
     withNetns(1, async ([host]) => {
       host.exec("ip", "link", "set", "lo", "up");
       const capture = new PacketCapture(host.path, [53, 80]);

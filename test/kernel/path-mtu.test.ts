@@ -8,7 +8,7 @@ import { until } from "../e2e/until.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { seededFraction } from "../seeded-random.ts";
 
-/** Searches on a simulated path that lets packets of up to `mtu` bytes through, but loses a part of them. */
+/** Runs path MTU discovery on a simulated path with the given MTU and packet loss rate. */
 async function found(mtu: number, linkMtu: number, loss: number, seed: number): Promise<number | undefined> {
   const random = seededFraction(seed);
   let now = 0;
@@ -33,7 +33,7 @@ async function found(mtu: number, linkMtu: number, loss: number, seed: number): 
   return largestEcho(echoes, linkMtu, clock);
 }
 
-test("the search finds the exact MTU of a path, also if a tenth of the packets is lost", () =>
+test("finds the exact path MTU despite 10% packet loss", () =>
   fc.assert(
     fc.asyncProperty(
       fc.integer({ min: 1280, max: 9100 }),
@@ -45,11 +45,11 @@ test("the search finds the exact MTU of a path, also if a tenth of the packets i
     { numRuns: 200 },
   ));
 
-test("a host that answers no echo, or only small ones, says nothing about its path", async () => {
+test("reports no path MTU if the peer answers no pings of 1280 bytes or more", async () => {
   for (const mtu of [0, 1279]) assert.equal(await found(mtu, 1500, 0, 1), undefined);
 });
 
-test("a narrow link is found behind a router that sends no ICMP errors, by IPv4 and IPv6", () =>
+test("finds the IPv4 and IPv6 path MTU behind a router that sends no ICMP errors", () =>
   withNetns(["near", "router", "far"], async ({ near, router, far }) => {
     const ip = (place: TestNetns, command: string) => place.exec("ip", ...command.split(" "));
     for (const [end, net] of [
@@ -79,13 +79,13 @@ test("a narrow link is found behind a router that sends no ICMP errors, by IPv4 
         ),
       );
     const both = () => Promise.all([find("10.0.1.1", "10.0.2.1"), find("fd00:0:0:1::1", "fd00:0:0:2::1")]);
-    // The kernel notices only after a while that the links are up.
-    await until("all packets pass", async () => (await both()).every((mtu) => mtu === 1500));
+    // The kernel takes a moment to register that the links are up.
+    await until("full-size packets get through", async () => (await both()).every((mtu) => mtu === 1500));
     ip(router, "link set far mtu 1417");
     assert.deepEqual(await both(), [1417, 1417]);
     far.exec("nft", silence);
     assert.deepEqual(await both(), [undefined, undefined]);
   }));
 
-/** Lets a host send nothing itself. */
+/** nft commands that drop all locally generated packets. */
 const silence = "add table inet t; add chain inet t out { type filter hook output priority 0; policy drop; }";

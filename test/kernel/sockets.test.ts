@@ -34,7 +34,7 @@ test("openUdpAndTcp() binds both sockets to the same address and port", async ()
   });
 });
 
-test("sendUnixDatagram() accepts a path or an abstract name, and refuses other addresses", () => {
+test("sendUnixDatagram() sends to an abstract socket and rejects invalid addresses", () => {
   const name = `@weft-datagram-${process.pid}`;
   const socket = new NotifySocket(name);
   try {

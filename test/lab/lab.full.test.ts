@@ -10,13 +10,13 @@ async function withLab(work: (lab: TestLab) => Promise<void>): Promise<void> {
   try {
     await work(lab);
   } catch (error) {
-    await lab.remove().catch(() => {}); // the reader needs the first error
+    await lab.remove().catch(() => {}); // don't mask the original error
     throw error;
   }
   await lab.remove();
 }
 
-test("a lab's nodes run containers, reach each other unless they are cut, and survive their daemon's death", () =>
+test("lab nodes run containers and recover from partitions, daemon crashes and reboots", () =>
   withLab(async (lab) => {
     await lab.ok("up", "--nodes", "2");
     assert.match((await lab.run("up")).stderr, /there is a lab already: .*`weft lab down`/);
@@ -29,7 +29,7 @@ test("a lab's nodes run containers, reach each other unless they are cut, and su
       "node1 manager\nnode2 worker",
     );
 
-    // The guest's root is an overlay already, and the kernel supports only one more level for the nodes.
+    // The VM's root is already an overlayfs, and the nodes use up the only other stacking level allowed.
     for (const name of ["node1", "node2"]) makeBusyboxRoot(join(lab.folder, "nodes", name));
     const weftRun = (...options: readonly string[]) => [
       ..."weft run --rootfs /var/lib/rootfs".split(" "),
@@ -44,7 +44,7 @@ test("a lab's nodes run containers, reach each other unless they are cut, and su
     );
     const fetch = weftRun("--rm", "wget", "-qO-", "http://198.18.0.1/etc/passwd");
     const isServed = async () => (await lab.run("exec", "node2", ...fetch)).stdout.startsWith("root:");
-    await until("node1 serves node2", isServed);
+    await until("node2 can reach the web server on node1", isServed);
 
     const reached = async () => {
       const pings = ["198.18.0.1", "fd18::1"].map((address) =>
@@ -60,7 +60,7 @@ test("a lab's nodes run containers, reach each other unless they are cut, and su
     await lab.ok("loss", "node1", "node2", "10%");
     assert.equal(await lab.ok("ps", "--format", "{{.CutFrom}}"), "node2 (10%)\nnode1 (10%)");
     await lab.ok("heal", "node2", "node1");
-    // A node that has just looked for the other one in vain waits a second before it asks again.
+    // After a failed neighbor lookup, a node waits one second before retrying.
     await until("the nodes reach each other again", async () => (await reached()).every((one) => one));
 
     await lab.ok("kill", "node1");

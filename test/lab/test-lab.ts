@@ -16,16 +16,16 @@ import { processTraces } from "../e2e/daemon/process-traces.ts";
 import { lines } from "../e2e/test-host.ts";
 import { cgroupsOf } from "../runtime/cgroups-of.ts";
 
-/** A lab of the test's own, which `weft lab up` creates. */
+/** Runs `weft lab` commands against a lab that is private to one test. */
 export class TestLab {
   readonly #parent = mkdtempSync(join(realpathSync(tmpdir()), "weft-lab-"));
   readonly #link = join(this.#parent, "link");
   readonly #program = join(this.#parent, "weft");
-  /** Its name is unique, because {@link processTraces} looks for it in all processes of the machine. */
+  /** The name must be unique, because {@link processTraces} searches every process for it. */
   readonly folder = join(this.#parent, basename(this.#parent));
 
   constructor() {
-    symlinkSync(".", this.#link); // users may name a lab by a path with symbolic links
+    symlinkSync(".", this.#link); // users may pass a lab path that contains symlinks
     symlinkSync(weftProgram, this.#program); // as `npm link` does
   }
 
@@ -43,14 +43,14 @@ export class TestLab {
     }).end();
   }
 
-  /** Like {@link run}, but fails if the command fails. Returns its output. */
+  /** Like {@link run}, but asserts success and returns stdout. */
   async ok(...args: readonly string[]): Promise<string> {
     const { status, stdout, stderr } = await this.run(...args);
     assert.equal(status, 0, `weft lab ${args.join(" ")}: ${stderr}`);
     return stdout.trim();
   }
 
-  /** Removes the lab with `weft lab down`, if there is one. Fails if anything is left. */
+  /** Tears down the lab, if any, with `weft lab down` and asserts that nothing leaked. */
   async remove(): Promise<void> {
     const { nodes } = this;
     if (nodes.length > 0) await this.ok("down");
@@ -62,6 +62,6 @@ export class TestLab {
     assert.deepEqual([...mounts, ...cgroups, ...processes], []);
     unlinkSync(this.#link);
     unlinkSync(this.#program);
-    rmdirSync(this.#parent); // fails if the lab's folder is left
+    rmdirSync(this.#parent); // fails if the lab directory remains
   }
 }

@@ -10,7 +10,7 @@ import { seededRandom, TestClock } from "../cnm/deterministic.ts";
 import { type World, withTwin } from "../cnm/world.ts";
 import { overlayFacts } from "../drivers/overlay/overlay-facts.ts";
 
-/** A systemd-resolved that only keeps its settings. The host's programs find weft's resolver once it has a server. */
+/** A fake systemd-resolved that records its settings. Lookups succeed once it has been configured. */
 class FakeResolved implements Resolved {
   runs = true;
   failure: Error | undefined;
@@ -44,7 +44,7 @@ async function exposeBridge({ controller }: World) {
   return network;
 }
 
-test("systemd-resolved gets the domain at once, and again when it has lost it, while some network is exposed", () =>
+test("keeps the domain registered with systemd-resolved while any network is exposed", () =>
   withTwin(async (world) => {
     const resolved = new FakeResolved();
     const { names, clock, nextRun } = namesOn(world, resolved);
@@ -76,10 +76,10 @@ test("systemd-resolved gets the domain at once, and again when it has lost it, w
     await network.expose();
     names.keepRegistered();
     await nextRun();
-    assert.deepEqual(resolved.settings, settings, "the job begins again");
+    assert.deepEqual(resolved.settings, settings, "the job restarts");
   }));
 
-test("without systemd-resolved, the advice has the line for dnsmasq, and a later start of resolved is noticed", () =>
+test("suggests a dnsmasq config without systemd-resolved, and detects when resolved starts later", () =>
   withTwin(async (world) => {
     const resolved = new FakeResolved();
     resolved.runs = false;
@@ -96,7 +96,7 @@ test("without systemd-resolved, the advice has the line for dnsmasq, and a later
     assert.deepEqual(await levels(), ["ok"]);
   }));
 
-test("a refusal of systemd-resolved is a warning, and then a failing job", () =>
+test("reports a systemd-resolved error as a warning, then as a failing job", () =>
   withTwin(async (world) => {
     const resolved = new FakeResolved();
     resolved.failure = new Error("access denied");
@@ -112,7 +112,7 @@ test("a refusal of systemd-resolved is a warning, and then a failing job", () =>
     );
   }));
 
-test("the doctor does not wait for a silent name server, and says how programs get to systemd-resolved", () =>
+test("weft doctor times out on an unresponsive nameserver and suggests the systemd-resolved stub", () =>
   withTwin(async (world) => {
     const { names, nextRun } = namesOn(world, new FakeResolved(), () => new Promise(() => {}));
     await exposeBridge(world);
@@ -121,7 +121,7 @@ test("the doctor does not wait for a silent name server, and says how programs g
     assert.match((await findings)[0]?.Advice ?? "", /stub-resolv\.conf/);
   }));
 
-test("an overlay with rules for ingress gets a note with the host's address", () =>
+test("exposing an overlay with an ingress policy gives a warning that includes the host's address", () =>
   withTwin(
     async (world) => {
       const { controller } = world;
@@ -148,7 +148,7 @@ test("an overlay with rules for ingress gets a note with the host's address", ()
     { overlay: overlayFacts() },
   ));
 
-test("the job tries to get the resolver's port, and fails while another program has it", (t) =>
+test("the registration job fails while another process holds the resolver's port", (t) =>
   withTwin(async (world) => {
     const { names, jobs, nextRun } = namesOn(world, new FakeResolved());
     const network = await exposeBridge(world);

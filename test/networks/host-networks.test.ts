@@ -21,8 +21,8 @@ const networksOf = ({ world, registry, manager, clock, events }: ContainerFixtur
 const create = (networks: HostNetworks, Name: string, facts: Partial<NetworkCreateInput> = {}) =>
   networks.createNetwork(NetworkCreate.parse({ Name, ...facts }));
 
-suite("the networks of a host", () => {
-  containerTest("are removed by four digits of their id, but not by fewer", async (fixture) => {
+suite("HostNetworks", () => {
+  containerTest("requires at least four ID digits to remove a network", async (fixture) => {
     const networks = networksOf(fixture);
     const { Id } = await create(networks, "front");
     const digits = Id.slice(0, 3);
@@ -35,7 +35,7 @@ suite("the networks of a host", () => {
     await networks.removeNetwork("b9");
   });
 
-  containerTest("are listed by their type, and a wrong type is refused", async (fixture) => {
+  containerTest("filters networks by type and rejects an invalid type", async (fixture) => {
     const networks = networksOf(fixture);
     await create(networks, "front");
     const named = (type: string) => networks.networks({ type: [type] }).map(({ Name }) => Name);
@@ -48,7 +48,7 @@ suite("the networks of a host", () => {
   });
 
   containerTest(
-    "are listed by their scope",
+    "filters networks by scope",
     async (fixture) => {
       const networks = networksOf(fixture);
       await create(networks, "near");
@@ -64,14 +64,14 @@ suite("the networks of a host", () => {
     { overlay: overlayFacts() },
   );
 
-  containerTest("stay at a prune if a negated filter matches", async (fixture) => {
+  containerTest("prune keeps networks excluded by a label! filter", async (fixture) => {
     const networks = networksOf(fixture);
     for (const label of ["keep", "test", "old"]) await create(networks, label, { Labels: { [label]: "" } });
     const filters = { "label!": ["keep", "test"] };
     assert.deepEqual(await networks.pruneNetworks(filters), { NetworksDeleted: ["old"] });
   });
 
-  containerTest("can be removed, and a stopped sandbox disconnected from them", async (fixture) => {
+  containerTest("disconnects a stopped container from a removed network", async (fixture) => {
     const networks = networksOf(fixture);
     await create(networks, "mary");
     const config = withCommand("web", { Networks: [{ Network: "mary" }] });
@@ -84,7 +84,7 @@ suite("the networks of a host", () => {
     assert.deepEqual(fixture.events.slice(-2), ["network destroy mary", "disconnect web mary"]);
   });
 
-  containerTest("are described while the command of a new sandbox starts", async (fixture) => {
+  containerTest("network inspect lists a container that is still starting", async (fixture) => {
     const networks = networksOf(fixture);
     const { commands, manager } = fixture;
     const create = commands.create.bind(commands);
@@ -98,7 +98,7 @@ suite("the networks of a host", () => {
     assert.deepEqual(names, ["web"]);
   });
 
-  containerTest("name a sandbox in their events, however the client has named it", async (fixture) => {
+  containerTest("events use the container name even if the client passed an ID", async (fixture) => {
     const networks = networksOf(fixture);
     await create(networks, "front");
     const { Id } = await fixture.manager.createContainer(withCommand("web"), { start: false });

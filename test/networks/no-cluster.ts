@@ -4,7 +4,7 @@ const refuse = async () => {
   throw new Error("this host is in no cluster");
 };
 
-/** The cluster's networks, as a host outside a cluster sees them. */
+/** A stub of the cluster network API for a standalone host. */
 export const noCluster: HostNetworksInit["cluster"] = {
   isJoined: false,
   create: refuse,

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { hasOwnSocket, registerDomain } from "../../src/networks/resolved.ts";
 
-test("neither a file alone nor a forged line counts as a socket of this namespace", async (t) => {
+test("hasOwnSocket() is not fooled by a plain file or a forged /proc/net/unix line", async (t) => {
   const folder = mkdtempSync(`${tmpdir()}/weft-resolved-`);
   t.after(() => rmSync(folder, { recursive: true }));
   for (const name of [`${folder}/real`, `\0x ${folder}/forged\n`]) {
@@ -21,7 +21,7 @@ test("neither a file alone nor a forged line counts as a socket of this namespac
   );
 });
 
-test("the domain is registered again if systemd-resolved lacks the server or the domain", async () => {
+test("re-registers with systemd-resolved if the DNS server or domain setting is missing", async () => {
   for (const [status, lastCall] of [
     ["127.0.0.77:153 ~weft.internal", "status"],
     ["127.0.0.77:153", "dns"],

@@ -20,9 +20,9 @@ import { makePackage } from "./make-package.ts";
 const packages = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-packages-")));
 after(() => rmSync(packages, { recursive: true }));
 
-/** Makes new.deb, and old.deb, which differs in its version alone. */
+/** Builds new.deb and old.deb, which differ only in version. */
 before(() => {
-  chmodSync(packages, 0o2775); // as a folder that a group shares
+  chmodSync(packages, 0o2775); // like a group-shared directory
   const architecture = makePackage(packages);
   execFileSync("sha256sum", ["--check", "--strict", "SHA256SUMS"], { cwd: packages });
   const root = path.join(packages, architecture);
@@ -37,20 +37,20 @@ before(() => {
   rmSync(root, { recursive: true });
 });
 
-test("the list of licences names weft, Node, the bundled packages and those beside the bundle", () => {
+test("the license list covers weft, Node, and both bundled and external dependencies", () => {
   const list = execFileSync("sh", ["-c", "cat weft-*.licenses.txt"], { cwd: packages, encoding: "utf8" });
   for (const name of ["weft", "nodejs", "hono", "lmdb"])
     assert.match(list, new RegExp(`^${name}\\b.*license: \\w`, "m"));
   assert.doesNotMatch(list, /undefined/);
 });
 
-test("the manual page has a section for each command", () => {
+test("the man page has a section for each command", () => {
   const extract = "dpkg-deb --fsys-tarfile new.deb | tar -xO ./usr/share/man/man1/weft.1";
   const page = execFileSync("sh", ["-c", extract], { cwd: packages, encoding: "utf8" });
   assert.match(page, /^\.SH weft run\n\.nf\nweft run \[options\] /m);
 });
 
-test("the package has the files that its unit and its pages name", () => {
+test("the package contains every file referenced by its systemd unit and docs", () => {
   const root = path.join(packages, "files");
   execFileSync("dpkg-deb", ["--raw-extract", "new.deb", root], { cwd: packages });
   assert.equal(readFileSync(path.join(root, "DEBIAN/conffiles"), "utf8"), "/etc/default/weft\n");
@@ -74,7 +74,7 @@ test("the package has the files that its unit and its pages name", () => {
   rmSync(root, { recursive: true });
 });
 
-test("all files belong to root, only root can change them, and none has a special bit", () => {
+test("all files are owned by root, writable only by root, and have no setuid, setgid or sticky bit", () => {
   const listing = execFileSync("dpkg-deb", ["--contents", "new.deb"], { cwd: packages, encoding: "utf8" });
   const lines = listing.trimEnd().split("\n");
   const usual = /^(drwxr-xr-x|-rwxr-xr-x|-rw-r--r--|hrw[-x]r-[-x]r-[-x]|lrwxrwxrwx) root\/root /;
@@ -86,7 +86,7 @@ test("all files belong to root, only root can change them, and none has a specia
   assert.match(listing, /^-rw-r--r-- .*\/weft\.service$/m);
 });
 
-test("a host without Node installs weft, upgrades it while a container runs, and purges it without a trace", () =>
+test("installs on a host without Node, upgrades with a container running, and purges cleanly", () =>
   withDebianHost(packages, async ({ netns, run }) => {
     const fetch = () => run("busybox wget -qO- http://127.0.0.1:8080/");
     await run("! command -v node && dpkg --install /run/packages/old.deb");

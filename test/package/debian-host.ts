@@ -8,13 +8,13 @@ import { ConsoleSession } from "../readme/console-session.ts";
 /** A Debian host without Node. */
 export interface DebianHost {
   readonly netns: TestNetns;
-  /** Runs a shell command, which has to succeed. Returns what it printed. */
+  /** Runs a shell command, asserts that it succeeds, and returns its output. */
   run(command: string): Promise<string>;
 }
 
 /**
- * Runs `work` with a host that has a copy of this machine's files, but no Node and no weft. The files of `packages` are in
- * its folder /run/packages. What `work` changes in the host's files is in /run/changes, and in memory only.
+ * Runs `work` on an overlay of this machine's filesystem with Node and weft removed. `packages` is mounted at
+ * /run/packages. File changes stay in memory and are visible under /run/changes.
  */
 export async function withDebianHost(
   packages: string,
@@ -41,8 +41,8 @@ export async function withDebianHost(
 }
 
 /**
- * Returns shell commands that replace `/` by the host's files. /var/lib is a plain folder, because weft keeps overlays below
- * it, and overlayfs cannot write to another overlay.
+ * Returns shell commands that pivot into the test host's root. /var/lib is a plain directory because weft
+ * creates overlays there, and an overlayfs upper layer cannot be on another overlayfs.
  */
 function fileSystem(packages: string): string {
   return `set -e

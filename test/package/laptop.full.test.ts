@@ -1,4 +1,4 @@
-// The guide docs/guides/laptop.md, with real ssh, sshd, sudo, apt and systemd.
+// Runs through docs/guides/laptop.md with real ssh, sshd, sudo, apt and systemd.
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -8,15 +8,15 @@ import { until } from "../e2e/until.ts";
 import { busyboxImage } from "../peers/busybox-image.ts";
 import { type Laptop, type Running, withLaptop } from "./laptop.ts";
 
-/** On a host: ends the sessions of its sshd, as a broken connection does. */
+/** Shell command that kills a host's sshd sessions to simulate a dropped connection. */
 const breakConnections = "kill -KILL $(cat /proc/$(cat /run/sshd.pid)/task/*/children)";
-/** On a host: lists what weft has left outside its data. */
+/** Shell command that lists weft's installed and staged files on a host. */
 const listFiles = "find /usr/lib /usr/bin -maxdepth 1 -name 'weft*' | sort";
 const addFirst = "weft node add root@a --init --package weft_*.deb";
 
 const lastLine = (printed: string) => printed.trimEnd().split("\n").at(-1) ?? "";
 
-test("a laptop makes a cluster of new hosts, and runs a stack there", (t) =>
+test("creates a cluster on fresh hosts and deploys a stack from a laptop", (t) =>
   withLaptop(async (laptop) => {
     await laptop.run("weft context create prod --host ssh://root@a && weft context use prod");
     for (const step of [
@@ -76,7 +76,7 @@ async function brokenConnectionsAreFinished({ run, start, hosts: { a } }: Laptop
     /^weft: the ssh connection to root@a broke.*: run the command again, and it finishes the work$/;
   const copying = start(addFirst);
   await until(
-    "a part has arrived",
+    "the upload is in progress",
     () => a.run("find /usr/lib/weft-staging.* -size +1M || true") !== "",
     copying.printed,
   );
@@ -84,7 +84,7 @@ async function brokenConnectionsAreFinished({ run, start, hosts: { a } }: Laptop
   assert.equal(await copying.status, 1);
   assert.match(lastLine(copying.printed()), broke);
 
-  // dpkg unpacks the package, and then all processes of the session die, as at a loss of power.
+  // Simulate a power loss: kill the whole SSH session after dpkg has unpacked the package.
   const hook = "/etc/dpkg/dpkg.cfg.d/break";
   a.run(
     `echo 'post-invoke=if [ -e /usr/bin/weft ]; then systemctl kill --signal KILL ssh; sleep 60; fi' > ${hook}`,
@@ -107,7 +107,7 @@ async function brokenConnectionsAreFinished({ run, start, hosts: { a } }: Laptop
   assert.doesNotMatch(again, /copying|installing|creating/);
 }
 
-/** The laptop's weft, if a package has installed it. */
+/** Command line that runs the packaged build of weft on the laptop. */
 const packagedWeft = "root/usr/lib/weft/node/bin/node root/usr/bin/weft";
 
 async function hostsJoin({ run, hosts: { b, c } }: Laptop): Promise<void> {
@@ -140,11 +140,11 @@ async function hostsJoin({ run, hosts: { b, c } }: Laptop): Promise<void> {
     /^c is node \w+ \(c\), a manager at 192\.0\.2\.3\.$/m,
   );
   assert.match(lastLine(await run("weft node add admin@b --manager", 1)), /run weft node promote b$/);
-  // By ID, because another node's random ID may begin with "b".
+  // Promote by ID, because "b" could be a prefix of another node's random ID.
   await run("weft node promote $(weft node ls -q --filter name=b)");
   const nodes = () => run("weft node ls --format '{{.Hostname}} {{.Role}} {{.Status}}'");
   await until(
-    "all are ready",
+    "all nodes are ready",
     async () => (await nodes()) === "a manager ready\nb manager ready\nc manager ready\n",
   );
 }
@@ -199,7 +199,7 @@ async function filesOfTheLaptopAreSent({ run, folder }: Laptop): Promise<void> {
   );
 }
 
-/** The command's own connection to the manager outlasts the daemon's restart. */
+/** The CLI's connection to the manager must survive the daemon restart. */
 async function theManagerIsReinstalled({ run, hosts: { a } }: Laptop): Promise<void> {
   const daemon = () => a.run("systemctl show --property MainPID weft");
   const before = daemon();
@@ -212,7 +212,7 @@ async function theManagerIsReinstalled({ run, hosts: { a } }: Laptop): Promise<v
 
 async function streamsAndSignalsPass({ run, start, hosts: { a } }: Laptop): Promise<void> {
   const shows = ({ printed }: Running, text: string) =>
-    until(`${text} is shown`, () => printed().includes(text), printed);
+    until(`the output contains ${text}`, () => printed().includes(text), printed);
   await run("weft service exec -i shop_web cat < rootfs.tar | cmp - rootfs.tar");
   assert.equal(await run("echo hi | weft run --rm -i box sh -c 'cat; exit 3'", 3), "hi\n");
 
@@ -221,7 +221,7 @@ async function streamsAndSignalsPass({ run, start, hosts: { a } }: Laptop): Prom
   shell.child.stdin?.write("test -t 0 && exit 4\n");
   assert.equal(await shell.status, 4, shell.printed());
 
-  // Without -t, the laptop's terminal turns Ctrl-C into a signal, for ssh too.
+  // Without -t, the local terminal turns Ctrl-C into SIGINT, which also reaches ssh.
   const waiting = `trap \\"echo caught; exit 5\\" INT; echo ready; while :; do sleep 0.1; done`;
   const attached = start(`script -qec "exec weft run --rm box sh -c '${waiting}'" /dev/null`);
   await shows(attached, "ready");
@@ -246,7 +246,7 @@ async function streamsAndSignalsPass({ run, start, hosts: { a } }: Laptop): Prom
   await page.status;
 }
 
-/** `weft status` sends several requests, some at the same time. */
+/** Expects one password prompt, even though `weft status` sends several concurrent requests. */
 async function loginsHappenOnce({ start, hosts: { a } }: Laptop): Promise<void> {
   a.run("echo admin:secret | chpasswd && rm /home/admin/.ssh/authorized_keys");
   for (const [command, answer] of [
@@ -254,7 +254,7 @@ async function loginsHappenOnce({ start, hosts: { a } }: Laptop): Promise<void> 
     ["weft node add admin@a --init", /is node/],
   ] as const) {
     const { child, printed, status } = start(`script -qec '${command}' /dev/null`);
-    await until("ssh asks", () => printed().includes("password:"), printed);
+    await until("ssh prompts for a password", () => printed().includes("password:"), printed);
     child.stdin?.write("secret\n");
     await status;
     assert.match(printed(), answer);

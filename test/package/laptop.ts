@@ -19,30 +19,36 @@ import { findProgram } from "../peers/programs.ts";
 import { bootSystemdHost, type SystemdHost } from "../peers/systemd-host.ts";
 import { makePackage } from "./make-package.ts";
 
-/** A shell command that runs on the laptop. */
+/** A shell command running on the laptop. */
 export interface Running {
   readonly child: ChildProcess;
-  /** Its output and its errors so far. */
+  /** Combined stdout and stderr so far. */
   readonly printed: () => string;
   readonly status: Promise<number | null>;
 }
 
-/** A machine with ssh and with a weft that lacks its native modules, and the new hosts a, b and c, which it reaches by these names. */
+/**
+ * A client machine with ssh and a weft install without native modules. It can reach three fresh hosts by the
+ * names a, b and c.
+ */
 export interface Laptop {
   /**
-   * The working folder, and HOME. It has weft's Debian package as `weft_*.deb`, and that package's files in `root`. The laptop's ssh reads
-   * `ssh_config` and `known_hosts`.
+   * The working directory and HOME. Contains the Debian package (`weft_*.deb`), the package's files under
+   * root/, and the `ssh_config` and `known_hosts` files that ssh uses.
    */
   readonly folder: string;
   readonly hosts: Readonly<Record<"a" | "b" | "c", SystemdHost>>;
   start(command: string): Running;
-  /** Runs a shell command, which has to end with `status`. Returns its output and its errors. */
+  /** Runs a shell command, asserts that it exits with `status`, and returns its combined output. */
   run(command: string, status?: number): Promise<string>;
 }
 
 const names = ["a", "b", "c"] as const;
 
-/** Runs `work` with a laptop at 192.0.2.100, and with hosts from 192.0.2.1 on. The laptop knows their host keys. With `isInstalled`, the hosts have weft. */
+/**
+ * Runs `work` with a laptop at 192.0.2.100 and hosts starting at 192.0.2.1, whose host keys it already
+ * trusts. If `isInstalled` is set, weft is preinstalled on the hosts.
+ */
 export async function withLaptop(
   work: (laptop: Laptop) => Promise<void>,
   { isInstalled = false } = {},
@@ -90,7 +96,7 @@ function setUpLaptop(folder: string): string {
   mkdirSync(inFolder("bin"));
   symlinkSync(installClient(inFolder("client")), inFolder("bin/weft"));
   symlinkSync(process.execPath, inFolder("bin/node"));
-  // ssh finds its configuration by /etc/passwd, and not by HOME.
+  // ssh ignores HOME and looks up the home directory in /etc/passwd.
   writeFileSync(inFolder("bin/ssh"), `#!/bin/sh\nexec ${findProgram("ssh")} -F ${folder}/ssh_config "$@"\n`, {
     mode: 0o755,
   });
@@ -116,7 +122,7 @@ function plugIn(laptop: TestNetns, host: TestNetns, address: string): void {
 function shellOf(netns: TestNetns, folder: string): Pick<Laptop, "start" | "run"> {
   const env = { PATH: `${folder}/bin:/usr/bin:/bin`, HOME: folder };
   const start = (command: string): Running => {
-    // Detached, so that ssh cannot ask on the terminal of whoever runs the tests.
+    // Detach so that ssh can't prompt on the test runner's terminal.
     const child = netns.start("sh", ["-c", `exec 2>&1; ${command}`], {
       cwd: folder,
       env,

@@ -23,7 +23,7 @@ const version: Promise<{ readonly Version: string }> = new WeftClient({ socketPa
 version.catch(() => console.log([Controller, WeftClient].map((one) => typeof one), ports));
 `;
 
-/** Lays out the npm package in a new project, with the packages that it depends on, as npm does. */
+/** Unpacks the npm package into a new project and links its dependencies, mimicking npm install. */
 function install(folder: string): void {
   const repository = repositoryFolder();
   const options = ["--ignore-scripts", "--silent", "--pack-destination", folder];
@@ -39,7 +39,7 @@ function install(folder: string): void {
     symlinkSync(path.join(repository, "node_modules", name), path.join(modules, name));
 }
 
-test("the npm package has the library, its types and the command", () => {
+test("the npm package ships the library, type declarations and CLI", () => {
   const folder = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-npm-")));
   try {
     install(folder);

@@ -8,7 +8,7 @@ function runIsolated(script: string) {
   return spawnSync("unshare", ["--mount", "sh", "-ec", `${setup}; ${script}`], { encoding: "utf8" });
 }
 
-test("purging the package keeps the volumes and the store, and says where they are", () => {
+test("purging the package keeps the volumes and the store and prints their location", () => {
   const directories = "/var/lib/weft/volumes/db/_data /var/lib/weft/store";
   const { status, stderr } = runIsolated(
     `mkdir -p ${directories}; sh scripts/package/postrm purge; ls ${directories}`,

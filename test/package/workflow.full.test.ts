@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { repositoryFolder } from "../fixture-file.ts";
 import { condaFolder } from "../peers/conda.ts";
 
-test("actionlint accepts the workflow for GitHub Actions", () => {
+test("the GitHub Actions workflow passes actionlint", () => {
   const actionlint = path.join(condaFolder("actionlint"), "bin/actionlint");
   const { status, stdout, stderr } = spawnSync(actionlint, [".github/workflows/ci.yml"], {
     cwd: repositoryFolder(),

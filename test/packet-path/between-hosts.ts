@@ -16,19 +16,19 @@ import { serverPort } from "./stage.ts";
 import { Tracer } from "./tracer.ts";
 import { followDatagram, namedPorts, stopAll } from "./way.ts";
 
-/** A node of the lab, with one sandbox on the overlay network. */
+/** A lab node with one sandbox on the overlay network. */
 interface LabHost {
   readonly host: Place;
   readonly sandbox: Place;
   readonly address: string;
   readonly macAddress: string;
-  /** The host's end of the sandbox's link. */
+  /** The host side of the sandbox's veth pair. */
   readonly link: string;
 }
 
 /**
- * Returns what docs/internals/packet-path.md shows of an overlay network: the tables of two hosts of a lab, and the way of a packet
- * from a sandbox on node2 to one on node1.
+ * Generates the overlay sections of docs/internals/packet-path.md: the kernel tables of two lab hosts, and
+ * the path of a packet from a sandbox on node2 to one on node1.
  */
 export async function betweenHosts(): Promise<ReadonlyMap<string, string>> {
   const parent = mkdtempSync(join(realpathSync(tmpdir()), "weft-path-"));
@@ -53,7 +53,7 @@ async function partsOf([node1, node2]: readonly LabNode[]): Promise<ReadonlyMap<
     await typed(client.host, ["ip", "neigh", "show", "dev", bridge], web.address, 1),
     await typed(client.host, ["bridge", "fdb", "show", "dev", tunnel], web.macAddress, 2),
   ];
-  // The datagram is sent only once, so the way of its answer has to be ready too.
+  // The datagram is sent only once, so wait for the return path too.
   await typed(web.host, ["ip", "neigh", "show", "dev", bridge], client.address, 1);
   await typed(web.host, ["bridge", "fdb", "show", "dev", tunnel], client.macAddress, 2);
   const parts = {
@@ -72,13 +72,13 @@ async function partsOf([node1, node2]: readonly LabNode[]): Promise<ReadonlyMap<
 }
 
 /**
- * Runs a command on a host until `count` lines of its output have `part`: a node learns of remote endpoints some time
- * after its own sandbox is there. Returns the command as somebody would type it, with these lines.
+ * Polls a command on a host until `count` output lines contain `part`, because nodes learn about remote
+ * endpoints asynchronously. Returns a shell transcript of the command and those lines.
  */
 async function typed(host: Place, command: readonly [string, ...string[]], part: string, count: number) {
   const [program, ...args] = command;
   let lines: readonly string[] = [];
-  await until(`${host.name} shows ${count} lines with ${part}`, async () => {
+  await until(`${host.name} prints ${count} lines containing ${part}`, async () => {
     const output = await runProgram(host.path, program, args);
     lines = output.split("\n").filter((line) => line.includes(part));
     return lines.length === count;
@@ -94,7 +94,7 @@ function clientOf({ process }: LabNode): WeftClient {
 
 async function addSandbox(node: LabNode, name: string): Promise<LabHost> {
   const client = clientOf(node);
-  await until(`${node.name} knows the network`, async () =>
+  await until(`the network appears on ${node.name}`, async () =>
     (await client.networks()).some(({ Name }) => Name === "app"),
   );
   await client.createContainer({ Name: name, Networks: [{ Network: "app" }] });
@@ -106,7 +106,7 @@ async function addSandbox(node: LabNode, name: string): Promise<LabHost> {
     sandbox: placeAt(name, `${files}/root${SandboxKey}`),
     address: IPAddress,
     macAddress: MacAddress,
-    link: hostLinkName(EndpointID as Id), // the daemon's answer has an id here
+    link: hostLinkName(EndpointID as Id), // the daemon returns a valid ID
   };
 }
 
@@ -115,12 +115,12 @@ async function trace(from: LabHost, to: LabHost): Promise<string> {
   server.on("message", (_message, { address, port }) => server.send("answer", port, address));
   const tracers: Tracer[] = [];
   try {
-    // The hosts come first, because a packet that leaves a sandbox reaches its host before the other sandbox.
+    // List the hosts first, because a packet leaving a sandbox reaches its host before the other sandbox.
     for (const place of [from.host, to.host, from.sandbox, to.sandbox])
       tracers.push(await Tracer.start(place));
-    // The tracer's rules look like another firewall, and weft then turns br_netfilter on.
+    // weft mistakes the tracer's rules for another firewall and enables br_netfilter.
     for (const { host } of [from, to])
-      await until(`br_netfilter is on on ${host.name}`, () =>
+      await until(`br_netfilter is enabled on ${host.name}`, () =>
         host.run(() => readFileSync("/proc/sys/net/bridge/bridge-nf-call-iptables", "utf8").startsWith("1")),
       );
     const datagram = { to: [to.address, serverPort], ends: "answered" } as const;

@@ -2,27 +2,27 @@ import { isSent, isTracers, type Passage, sameAddresses, vxlanPort } from "./jou
 import { isDropped, type PacketHeaders } from "./trace-lines.ts";
 import type { HookVisit } from "./tracer.ts";
 
-/** How the page calls what has another name at each run. */
+/** Stable display names for values that change from run to run. */
 export interface StableNames {
-  /** By a link's name. */
+  /** Display names, keyed by interface name. */
   readonly links: ReadonlyMap<string, string>;
-  /** The ports that are not chosen by chance. */
+  /** Fixed (non-ephemeral) ports. */
   readonly ports: ReadonlySet<number>;
 }
 
-/** A line of a table of hops. */
+/** One row of the hop table. */
 interface Hop {
   readonly place: string;
   readonly link: string;
   readonly hook: string;
   readonly chain: string;
-  /** What decides, as Markdown. */
+  /** The rule or action applied at this hop, as Markdown. */
   readonly decides: string;
-  /** The packet from here on, where it is new or rewritten here. */
+  /** The packet headers, if the packet first appears or is rewritten at this hop. */
   readonly packet?: PacketHeaders;
 }
 
-/** A packet's way as a Markdown table. With `brief`, it leaves out the chains in which no rule matches. */
+/** Renders a packet's path as a Markdown table. `brief` omits chains in which no rule matched. */
 export function hopTable(
   journey: readonly Passage[],
   names: StableNames,
@@ -78,7 +78,7 @@ function hopsOf(passage: Passage): readonly Hop[] {
   return hops;
 }
 
-/** Chains of type nat see a connection's first packet only; connection tracking does the same for all others. */
+/** NAT chains see only the first packet of a connection. Conntrack translates the rest. */
 function translatedBack(place: string, visit: HookVisit): Hop {
   const decides = "connection tracking translates the answer back";
   return { place, link: linkOf(visit), hook: visit.hook, chain: "", decides, packet: visit.packet };
@@ -88,12 +88,12 @@ function isNat(visit: HookVisit): boolean {
   return visit.type === "nat";
 }
 
-/** Whether a rule replaced the packet's port. The tracer shows the packet as it was after such a rule. */
+/** Whether a rule rewrote the packet's port. If so, the trace shows the packet after the rewrite. */
 function hasWritten({ matched }: HookVisit): boolean {
   return matched.some(({ rule }) => / th [ds]port set /.test(rule));
 }
 
-/** The tracer's own chains tell only where a packet begins, ends, or stays on a bridge. */
+/** The tracer's own chains produce a hop only where a packet is sent, delivered or bridged. */
 function hopOf(place: string, visit: HookVisit, sent: boolean): Hop | undefined {
   const { iif, oif } = visit.packet;
   const { family, hook } = visit;
@@ -117,7 +117,7 @@ function linkOf({ hook, packet: { iif, oif } }: HookVisit): string {
   return hook === "forward" ? `${iif} → ${oif}` : oif;
 }
 
-/** The rules that the packet matched, without those that only lead to another chain. */
+/** Describes the rules that the packet matched, omitting jumps and gotos. */
 function decision(visit: HookVisit): Pick<Hop, "chain" | "decides"> {
   const { family, table, chain, matched, policy } = visit;
   const telling = matched.filter(({ verdict }) => !/^(jump|goto) /.test(verdict));
@@ -128,7 +128,7 @@ function decision(visit: HookVisit): Pick<Hop, "chain" | "decides"> {
   return { chain: own, decides: `${rules.join("<br>")}${isDropped(visit) ? ": **dropped**" : ""}` };
 }
 
-/** A counter's numbers are those from before. */
+/** Strips counter values, which reflect earlier traffic. */
 function withoutCounts(rule: string): string {
   return rule.replace(/ packets \d+ bytes \d+/, "");
 }

@@ -3,7 +3,7 @@ import { suite, test } from "node:test";
 import { journeyOf, vxlanPort } from "./journey.ts";
 import { type HookVisit, tracerTable } from "./tracer.ts";
 
-/** A visit of the tracer's own chain; the packet as `source > destination`. */
+/** Builds a visit to a tracer chain. `addresses` has the form "source > destination". */
 function visit(hook: string, addresses: string, destinationPort = 1): HookVisit {
   const [source = "", destination = ""] = addresses.split(" > ");
   return {
@@ -23,7 +23,7 @@ const sends = (addresses: string, port?: number) =>
 const receives = (addresses: string, port?: number) =>
   ["prerouting", "input"].map((hook) => visit(hook, addresses, port));
 
-/** Places and whether they send, in the journey's order. */
+/** Orders the visits and summarizes each step as "NAME sends" or "NAME receives". */
 function told(seen: Readonly<Record<string, readonly HookVisit[]>>): readonly string[] {
   const journey = journeyOf("client", new Map(Object.entries(seen)));
   return journey.map(
@@ -31,8 +31,8 @@ function told(seen: Readonly<Record<string, readonly HookVisit[]>>): readonly st
   );
 }
 
-suite("the order of what was seen in several namespaces", () => {
-  test("has a question to others before the answer that waits for it", () => {
+suite("ordering traces from multiple namespaces", () => {
+  test("puts an upstream request before the response that depends on it", () => {
     const seen = {
       client: [...sends("client > proxy"), ...receives("proxy > client")],
       proxy: [
@@ -55,7 +55,7 @@ suite("the order of what was seen in several namespaces", () => {
     ]);
   });
 
-  test("has it also where another namespace asks", () => {
+  test("keeps that order when another namespace sends the upstream request", () => {
     const seen = {
       client: [
         ...sends("client > resolver"),
@@ -78,7 +78,7 @@ suite("the order of what was seen in several namespaces", () => {
     ]);
   });
 
-  test("follows a packet that travels inside another one", () => {
+  test("follows an encapsulated packet", () => {
     const tunnel = "host1 > host2";
     const forwards = (addresses: string) => [visit("prerouting", addresses), visit("postrouting", addresses)];
     const seen = {
@@ -97,7 +97,7 @@ suite("the order of what was seen in several namespaces", () => {
     ]);
   });
 
-  test("is refused when a packet comes from nowhere or ends nowhere", () => {
+  test("throws if a packet has no sender or its trace is incomplete", () => {
     assert.throws(
       () => told({ client: sends("client > web"), host: receives("x > web") }),
       /nothing leads to/,

@@ -1,19 +1,18 @@
 import { isDropped, type PacketHeaders } from "./trace-lines.ts";
 import { type HookVisit, tracerTable } from "./tracer.ts";
 
-/** The UDP port of overlay networks. */
+/** The UDP port used by overlay networks. */
 export const vxlanPort = 4789;
 
-/** One passage of a packet through a namespace: from where it comes in or is sent to where it leaves or ends. */
+/** One pass of a packet through a namespace, from ingress or send to egress, delivery or drop. */
 export interface Passage {
   readonly place: string;
   readonly visits: readonly HookVisit[];
 }
 
 /**
- * Puts what was seen in several namespaces into the order in which it happened. Everything is the
- * consequence of one packet that `from` sends, so each passage follows from the one before it. Throws when
- * something does not.
+ * Merges traces from multiple namespaces into causal order. All traffic results from a single packet sent by
+ * `from`, so each step must follow from the previous one. Throws if one doesn't.
  */
 export function journeyOf(from: string, seen: ReadonlyMap<string, readonly HookVisit[]>): readonly Passage[] {
   const waiting = new Map([...seen].map(([place, visits]) => [place, passagesOf(place, visits)]));
@@ -28,24 +27,24 @@ export function journeyOf(from: string, seen: ReadonlyMap<string, readonly HookV
   }
 }
 
-/** What comes next: the same packet further on, or what a program sends because of what was received. */
+/** Picks the next step: the same packet at its next hop, or a packet that its receiver then sends. */
 function following(journey: readonly Passage[], heads: readonly Passage[]): Passage | undefined {
   const last = journey.at(-1);
   const end = last?.visits.at(-1);
   const here = heads.filter(({ place }) => place === last?.place);
   if (end !== undefined && end.hook !== "input")
     return (
-      here.find((one) => isSent(one) && isTunnelled(one)) ?? // the host has packed it into another packet
+      here.find((one) => isSent(one) && isTunnelled(one)) ?? // encapsulated by the host
       heads.find((one) => !isSent(one) && sameAddresses(one.visits[0]?.packet, end.packet))
     );
-  if (last !== undefined && isTunnelled(last)) return here.find((one) => !isSent(one)); // the packet inside
+  if (last !== undefined && isTunnelled(last)) return here.find((one) => !isSent(one)); // the inner packet
   const sent = heads.filter(isSent);
-  // Whoever asks others before he answers has answered nothing yet; answers come in the opposite order of questions.
+  // Upstream requests precede the response that needs them. Responses come in reverse request order.
   const question = sent.find((one) => answered(journey, one) === undefined);
   return question ?? sent.sort((a, b) => (answered(journey, b) ?? 0) - (answered(journey, a) ?? 0))[0];
 }
 
-/** Where in the journey the packet was received that this one answers; undefined when it answers none. */
+/** Returns the index of the request that this packet responds to, or undefined if there is none. */
 function answered(journey: readonly Passage[], { place, visits }: Passage): number | undefined {
   const packet = visits[0]?.packet;
   const index = journey.findLastIndex((one) => {
@@ -62,22 +61,22 @@ function answered(journey: readonly Passage[], { place, visits }: Passage): numb
   return index < 0 ? undefined : index;
 }
 
-/** True when a program in the namespace sends it. */
+/** Whether the packet originates in this namespace. */
 export function isSent({ visits }: Passage): boolean {
   return visits[0]?.hook === "output";
 }
 
-/** True for a VXLAN packet, which has another packet inside. */
+/** Whether this is an outer VXLAN packet. */
 function isTunnelled({ visits }: Passage): boolean {
   return visits[0]?.packet.destinationPort === vxlanPort;
 }
 
-/** True for a visit of one of the tracer's own chains. */
+/** Whether the visited chain belongs to the tracer. */
 export function isTracers({ table }: HookVisit): boolean {
   return table === tracerTable;
 }
 
-/** True when nothing of source and destination was rewritten between these. */
+/** Whether both packets have the same source and destination addresses and ports. */
 export function sameAddresses(a: PacketHeaders | undefined, b: PacketHeaders): boolean {
   return (
     a?.source === b.source &&

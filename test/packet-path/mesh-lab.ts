@@ -8,7 +8,7 @@ import { runProgram } from "../peers/programs.ts";
 import { type Place, placeAt } from "../place.ts";
 import { makeBusyboxRoot } from "../runtime/busybox-root.ts";
 
-/** The places of docs/internals/routing-mesh.md. */
+/** The network namespaces shown in docs/internals/routing-mesh.md. */
 export interface MeshLab {
   readonly outside: Place;
   readonly node1: Place & { readonly address: string };
@@ -17,18 +17,18 @@ export interface MeshLab {
   /** The task in slot 0, which gets the first connection. */
   readonly task: Place & { readonly address: string; readonly mac: string };
   readonly vip: string;
-  /** Replaces the addresses and ids that differ from run to run. */
+  /** Replaces addresses and IDs that vary between runs with fixed values. */
   readonly stable: (text: string) => string;
 }
 
-/** The arguments of `weft` on node1 that create what the page shows. */
+/** The `weft` commands, run on node1, that create the setup shown in the document. */
 export const meshCommands = [
   "network create -d overlay --subnet 10.88.0.0/24 app",
   "service create --name web --replicas 2 --network app -p 8080:80 --constraint node.hostname==node2 --rootfs /var/lib/rootfs nc -ll -p 80 -e cat",
   "sandbox create --name client --network app",
 ] as const;
 
-/** Starts the lab, and waits until a request can take its way. It sends no request, because that would move the turn of the slots. */
+/** Starts the lab and waits for the data path. Sends no probe, as that would advance the round robin. */
 export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   await lab.ok("up", "--nodes", "2");
   const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));
@@ -37,9 +37,9 @@ export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   for (const command of meshCommands) await one.ok(...command.split(" "));
 
   const running = async () => (await one.client.tasks("web")).filter(({ State }) => State === "running");
-  await until("both tasks run", async () => (await running()).length === 2);
+  await until("both tasks are running", async () => (await running()).length === 2);
   const tasks = await Promise.all((await running()).map(({ Name }) => two.container(Name)));
-  const [first, second] = tasks.sort((a, b) => (a.address("ipv4") < b.address("ipv4") ? -1 : 1)); // as the slots are
+  const [first, second] = tasks.sort((a, b) => (a.address("ipv4") < b.address("ipv4") ? -1 : 1)); // in slot order
   assert.ok(first !== undefined && second !== undefined);
   const client = await one.container("client");
   await printed(one.netns, "nft list ruleset", /8080 : goto one-of-2\b/);
@@ -66,7 +66,7 @@ export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
       text
         .replace(
           /10\.88\.0\.\d+/g,
-          (found) => shown.get(found) ?? assert.fail(`nobody has ${found}: ${text}`),
+          (found) => shown.get(found) ?? assert.fail(`unknown address ${found}: ${text}`),
         )
         .replaceAll(macOf(address), macOf("10.88.0.11"))
         .replace(/\b(br|vx)-[0-9a-f]{12}\b/g, "$1-app"),

@@ -12,7 +12,7 @@ const clientPort = 20_000;
 
 type Parts = Readonly<Record<string, string>>;
 
-/** Returns docs/internals/routing-mesh.md, with the tables of a lab. Throws if a request gets no answer. */
+/** Generates docs/internals/routing-mesh.md from a live lab. Throws if a request gets no response. */
 export async function routingMeshPage(): Promise<string> {
   const lab = new TestLab();
   try {
@@ -60,13 +60,13 @@ function block(...lines: readonly string[]): string {
   return ["```", ...lines, "```"].join("\n");
 }
 
-/** Waits for the line of a command's output that matches `pattern`. Returns the line below the command. */
+/** Waits for an output line that matches `pattern`. Returns the command followed by that line. */
 async function line({ name, path }: Place, command: string, pattern: string): Promise<string> {
   const [found = ""] = await printed(path, command, new RegExp(`^.*${pattern}.*$`, "m"));
   return `${name}$ ${command} | grep '${pattern}'\n${found.trimEnd()}`;
 }
 
-/** Returns the two directions of the open connection, without its timer and counters. */
+/** Returns both tuples of the connection's conntrack entry, without the timeout and counters. */
 async function flow({ name, path }: Place): Promise<string> {
   const command = `conntrack -L -p tcp --sport ${clientPort}`;
   const [entry = ""] = await printed(path, command, /ESTABLISHED.*/);
@@ -74,7 +74,10 @@ async function flow({ name, path }: Place): Promise<string> {
   return block(`${name}$ ${command}`, fields.join(" ").replace(" src=", "\nsrc="));
 }
 
-/** Lists the chains and maps that the request meets, in this order. The kernel lists elements in a random order. */
+/**
+ * Lists the chains and maps that a request traverses, in order. Sorts map elements, which the kernel lists in
+ * random order.
+ */
 async function serviceRules({ path }: Place, hook: string): Promise<string> {
   const table = await runProgram(path, "nft", ["--stateless", "list", "table", "ip", "weft-services"]);
   const blocks = [`chain ${hook}`, "map services", "chain one-of-2", "map slots"].map((name) => {

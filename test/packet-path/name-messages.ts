@@ -1,11 +1,11 @@
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
 
-/** A query for the IPv4 address of a name. */
+/** Builds a DNS query for an A record. */
 export function queryFor(name: string): Buffer {
   return encode({ type: "query", id: 1, flags: RECURSION_DESIRED, questions: [{ type: "A", name }] });
 }
 
-/** What a name server says that gives every name one address. */
+/** Builds a DNS response that resolves every name to the same address. */
 export function answerTo(query: Buffer): Buffer {
   const { id = 0, questions = [] } = decode(query);
   return encode({

@@ -8,8 +8,8 @@ import { traceWays } from "./way.ts";
 import { ways } from "./ways.ts";
 
 /**
- * docs/internals/packet-path.md: its template with what a host of its own shows, live. Throws when a packet does not
- * fare as it is to, and when the template calls for what there is not, or leaves something out.
+ * Generates docs/internals/packet-path.md by filling its template with live output from a test host. Throws
+ * if a packet has an unexpected outcome, or if the placeholders don't match the generated sections.
  */
 export async function packetPathPage(): Promise<string> {
   return filledTemplate("template.md", await liveParts());

@@ -1,14 +1,14 @@
 import { runProgram } from "../peers/programs.ts";
 
-/** Lists a table of the namespace at `netns`, as a block of Markdown. */
+/** Lists an nftables table in the namespace at `netns` as a Markdown code block. */
 export async function listed(netns: string, family: string, table: string): Promise<string> {
   const text = await runProgram(netns, "nft", ["--stateless", "list", "table", family, table]);
   return `\`\`\`\n${chainsFirst(text)}\n\`\`\``;
 }
 
 /**
- * A table as `nft list table` prints it, with its chains first: sets grow, and hide them. Sets without
- * elements come last, a line each.
+ * Reorders `nft list table` output to put chains first, so that large sets don't bury them. Empty sets come
+ * last, one per line.
  */
 function chainsFirst(listed: string): string {
   const [head = "", ...rest] = listed.trimEnd().split("\n");
@@ -27,7 +27,7 @@ function chainsFirst(listed: string): string {
     .replaceAll("\t", "    ");
 }
 
-/** nft reads a set in this form too. */
+/** Collapses a set definition to one line, which is still valid nft syntax. */
 function onOneLine(block: string): string {
   const [head = "", ...body] = block.split("\n").map((line) => line.trim());
   return `\t${head} ${body.slice(0, -1).join("; ")}; }`;

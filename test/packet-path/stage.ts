@@ -9,7 +9,7 @@ import { type Place, placeAt } from "../place.ts";
 import { bindUdp, closed } from "../ports/netns-sockets.ts";
 import { answerTo } from "./name-messages.ts";
 
-/** The port that programs listen on, and the one that they send from. */
+/** The servers' listening port and the clients' source port. */
 export const [serverPort, clientPort] = [80, 40_000];
 const namePort = 53;
 
@@ -24,7 +24,7 @@ interface NetworkPlan {
   readonly options?: Readonly<Record<string, string>>;
 }
 
-/** The networks, by their bridges. */
+/** Networks, keyed by bridge name. */
 const networks: Readonly<Record<string, NetworkPlan>> = {
   front0: { subnets: ["10.1.0.0/24", "fd00:1::/64"] },
   four0: { subnets: ["10.2.0.0/24"] },
@@ -33,7 +33,7 @@ const networks: Readonly<Record<string, NetworkPlan>> = {
   lan0: { subnets: ["10.5.0.0/24"] },
 };
 
-/** The sandboxes, with their networks. Each gets the first address that is free: web 10.1.0.2, shop 10.1.0.3. */
+/** Sandboxes and their networks. Addresses are allocated in order: web gets 10.1.0.2, shop 10.1.0.3. */
 const sandboxes = {
   web: { bridge: "front0", ports: ["8080:80/udp", "8080:80/tcp"] },
   shop: { bridge: "front0", ports: ["192.0.2.1:8443:443/tcp"] },
@@ -45,19 +45,19 @@ const sandboxes = {
 
 type SandboxName = keyof typeof sandboxes;
 
-/** Who sends and receives. */
+/** A namespace that can send or receive test traffic. */
 export type PlaceName = "host" | "neighbour" | "far" | SandboxName;
 
-/** A host with networks and neighbours, and a program at port 80 of each of them but the host. */
+/** A host with networks and neighbors. Every namespace but the host runs a UDP server on port 80. */
 export interface Stage {
   readonly host: TestHost;
   readonly places: ReadonlyMap<PlaceName, Place>;
-  /** The links of the host that have another name at each run, with the names that the page gives them. */
+  /** Maps the host's randomly named interfaces to their display names in the document. */
   readonly links: ReadonlyMap<string, string>;
   readonly sockets: readonly Socket[];
 }
 
-/** Builds the stage on a host without networks; {@link strike} closes what it opens. */
+/** Builds the topology on a host that has no networks yet. Clean up with {@link strike}. */
 export async function buildStage(host: TestHost): Promise<Stage> {
   await joinToHost(host);
   await joinFarToHost(host);
@@ -70,7 +70,7 @@ export async function buildStage(host: TestHost): Promise<Stage> {
   const links = new Map<string, string>();
   await addNetworks(host);
   for (const name of Object.keys(sandboxes) as SandboxName[]) {
-    // Object.keys forgets them
+    // Object.keys loses the key type.
     const made = await addSandbox(host, name);
     places.set(name, placeAt(name, made.key));
     for (const { id } of made.endpoints()) links.set(hostLinkName(id), `veth of ${name}`);
@@ -78,7 +78,7 @@ export async function buildStage(host: TestHost): Promise<Stage> {
   return { host, places, links, sockets: await openServers([...places.values()]) };
 }
 
-/** Closes the programs' sockets; the rest goes with the host. */
+/** Closes the server sockets. Everything else is removed along with the host. */
 export async function strike({ sockets }: Stage): Promise<void> {
   await Promise.all(sockets.map(closed));
 }
@@ -91,7 +91,7 @@ async function addNetworks(host: TestHost): Promise<void> {
       ipam: { subnets: subnets.map((subnet) => ({ subnet })) },
       options: { [bridgeOption.name]: bridge, ...options },
     });
-    // Neighbours who mean it well, or ill.
+    // Give neighbors a direct route to each subnet, as a router or an attacker would have.
     for (const subnet of subnets) routeTo(host, subnet);
   }
 }
@@ -100,7 +100,7 @@ async function addSandbox({ controller }: TestHost, name: SandboxName): Promise<
   const { bridge, ports } = sandboxes[name];
   const network = controller.network(bridge);
   const sandbox = await controller.createSandbox(name, { endpoints: [{ network }], ports });
-  // Whoever is root in a sandbox of an internal network may add a way out by himself.
+  // Root in a sandbox can add a default route even on an internal network.
   if (network.info().internal)
     for (const { gateway = "" } of network.info().pools)
       await runProgram(sandbox.key, "ip", ["route", "add", "default", "via", gateway.replace(/\/.*/, "")]);

@@ -2,10 +2,10 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import { repositoryFolder } from "../fixture-file.ts";
 
-/** What a template calls for: `<!-- rules -->`, `<!-- way same bridge -->`. */
+/** Matches a template placeholder such as `<!-- rules -->`. */
 const call = /<!-- (.*?) -->/g;
 
-/** Returns a template of this folder with its parts. Throws unless the template calls for each part exactly once. */
+/** Renders a template from this directory. Throws unless it uses each part exactly once. */
 export function filledTemplate(name: string, parts: ReadonlyMap<string, string>): string {
   const file = `test/packet-path/${name}`;
   const called = new Set<string>();

@@ -16,15 +16,15 @@ const headers = {
   payload: "68656c6c6f",
 };
 
-/** What nft 1.0.6 printed. */
+/** Parses trace lines. The samples below were captured from nft 1.0.6. */
 function visitsOf(...lines: readonly string[]) {
   const trace = new TraceLines();
   for (const line of lines) trace.add(line);
   return trace.visits;
 }
 
-suite("lines of nft monitor trace", () => {
-  test("tell the rules that a packet matched, in all chains that it was led to", () => {
+suite("parsing nft monitor trace output", () => {
+  test("reports matched rules across chain jumps", () => {
     const [visit, ...others] = visitsOf(
       `trace id efef3a28 inet weft forward ${packet("ip saddr 192.0.2.2 ip daddr 10.1.0.2")}`,
       "trace id efef3a28 inet weft forward rule jump user (verdict jump user)",
@@ -46,7 +46,7 @@ suite("lines of nft monitor trace", () => {
     assert.equal(isDropped(visit), true);
   });
 
-  test("tell a policy, with more behind it", () => {
+  test("parses a policy verdict with trailing fields", () => {
     const [visit] = visitsOf(
       `trace id efef3a28 inet weft raw ${packet("ip6 saddr 2001:db8::2 ip6 daddr fd00:1::2")}`,
       "trace id efef3a28 inet weft raw policy accept meta mark 0x01000000 ",
@@ -56,7 +56,7 @@ suite("lines of nft monitor trace", () => {
     assert.deepEqual([visit.packet.source, visit.packet.destination], ["2001:db8::2", "fd00:1::2"]);
   });
 
-  test("are refused when nft does not know the rule, and passed over from the middle of a chain", () => {
+  test("rejects an unknown rule and skips a trace that starts mid-chain", () => {
     assert.deepEqual(visitsOf("trace id efef3a28 inet weft raw policy accept "), []);
     assert.throws(
       () => visitsOf("trace id fab9745e inet weft user unknown rule handle 76 (verdict drop)"),

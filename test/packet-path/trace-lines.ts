@@ -1,33 +1,33 @@
-/** A packet's headers, as far as a path shows them. */
+/** The header fields shown in a packet path. */
 export interface PacketHeaders {
-  /** The interfaces that it came by and leaves by, where the hook knows them. */
+  /** Input and output interfaces. Empty if unknown at this hook. */
   readonly iif: string;
   readonly oif: string;
   readonly source: string;
   readonly sourcePort: number;
   readonly destination: string;
   readonly destinationPort: number;
-  /** What is in it, hexadecimal, as far as nft shows that. */
+  /** The part of the payload that nft prints, in hex. */
   readonly payload: string;
 }
 
 /** A rule that a packet matched. */
 export interface MatchedRule {
   readonly chain: string;
-  /** As nft prints it. */
+  /** The rule text, as printed by nft. */
   readonly rule: string;
-  /** `accept`, `drop`, `continue`, `jump published`. */
+  /** For example `accept`, `drop`, `continue` or `jump published`. */
   readonly verdict: string;
 }
 
-/** What became of a packet in one base chain, and what it was before. */
+/** A packet's pass through one base chain: its headers on entry, and the outcome. */
 export interface ChainVisit {
   readonly family: string;
   readonly table: string;
   readonly chain: string;
   readonly packet: PacketHeaders;
   readonly matched: readonly MatchedRule[];
-  /** The verdict of the chain's policy, when no rule decided. */
+  /** The chain's policy verdict, if no rule gave a final verdict. */
   readonly policy: string | undefined;
 }
 
@@ -40,19 +40,19 @@ const line = /^trace id (?<id>\w+) (?<family>\w+) (?<table>\S+) (?<chain>\S+) (?
 const ruleAndVerdict = /^(?<rule>.*) \(verdict (?<verdict>[^)]*)\)$/;
 
 /**
- * Reads what `nft monitor trace` prints for UDP, line by line. A base chain begins with the packet; what
- * is said after it under the same id belongs to it. The id of one packet changes on its way.
+ * Parses `nft monitor trace` output for UDP packets, line by line. Each base chain's trace starts with a
+ * packet line, and later lines with the same trace ID belong to it. A packet's trace ID can change along its
+ * path.
  */
 export class TraceLines {
   readonly #open = new Map<string, OpenVisit>();
   readonly #visits: OpenVisit[] = [];
 
-  /** The visits so far. */
   get visits(): readonly ChainVisit[] {
     return this.#visits;
   }
 
-  /** Takes one line in. Throws on one that it does not know. */
+  /** Parses one line. Throws if the line is not recognized. */
   add(text: string): void {
     const { id = "", family = "", table = "", chain = "", what, rest = "" } = line.exec(text)?.groups ?? {};
     if (what === "packet") {
@@ -62,23 +62,22 @@ export class TraceLines {
       this.#visits.push(visit);
       return;
     }
-    // nft does not know rules that came after it began.
+    // nft can't resolve rules that were added after the monitor started.
     if (what === undefined || what === "unknown") throw new Error(`nft monitor trace says: ${text}`);
     const visit = this.#open.get(id);
-    if (visit === undefined) return; // whoever begins to listen may come into the middle of a chain
+    if (visit === undefined) return; // the monitor may have started mid-chain
     if (what === "policy") visit.policy = rest.split(" ")[0];
     const { rule, verdict } = (what === "rule" && ruleAndVerdict.exec(rest)?.groups) || {};
     if (rule !== undefined && verdict !== undefined) visit.matched.push({ chain, rule, verdict });
   }
 
-  /** Forgets all that came before. */
   clear(): void {
     this.#open.clear();
     this.#visits.length = 0;
   }
 }
 
-/** True when the packet ended in this chain. */
+/** Whether the packet was dropped in this chain. */
 export function isDropped({ matched, policy }: ChainVisit): boolean {
   return policy === "drop" || matched.at(-1)?.verdict === "drop";
 }

@@ -7,10 +7,10 @@ import type { Place } from "../place.ts";
 import { bindUdp, closed } from "../ports/netns-sockets.ts";
 import { type ChainVisit, isDropped, TraceLines } from "./trace-lines.ts";
 
-/** The tracer's own table, of two families, in each namespace that it watches. */
+/** Name of the inet and bridge tables that the tracer adds to each traced namespace. */
 export const tracerTable = "path-trace";
 
-/** Its chains come before and after everybody else's; the hook is the first word of their names. */
+/** The tracer's chains run before and after all others. Each name starts with its hook. */
 const chains = [
   ...["prerouting", "output"].map((hook) => ({ hook, place: "first", priority: -450 })),
   ...["prerouting", "input", "forward", "output", "postrouting"].map((hook) => ({
@@ -34,12 +34,12 @@ ${chains
 table bridge ${tracerTable} { chain bridge-forward { type filter hook forward priority -200; ${traced}; }; }
 `;
 
-/** Port 9 is for what nobody wants to hear (RFC 863). */
+/** The Discard protocol port (RFC 863). */
 const discardPort = 9;
-/** The nodes of a cluster gossip all the time. */
+/** Filtered out of traces, because cluster nodes gossip constantly. */
 const gossipPort = 7946;
 
-/** A visit, with the hook and the type of its chain. */
+/** A chain visit plus the chain's hook and type. */
 export interface HookVisit extends ChainVisit {
   readonly hook: string;
   readonly type: string;
@@ -53,7 +53,7 @@ interface ListedChain {
   readonly type?: string;
 }
 
-/** Watches by nftables' own tracing what becomes of UDP packets in one namespace. */
+/** Traces UDP packets in one namespace with nftrace. */
 export class Tracer {
   readonly place: Place;
   readonly #monitor: ChildProcess;
@@ -77,39 +77,39 @@ export class Tracer {
     });
   }
 
-  /** Resolves when it sees everything. Its `lo` must be up. */
+  /** Resolves once tracing is active. `lo` must be up in the namespace. */
   static async start(place: Place): Promise<Tracer> {
     await runProgram(place.path, "nft", ["-f", "-"], { input: rules });
     const tracer = new Tracer(place);
     try {
-      // Whoever is not listening yet misses it.
-      await until(`nft traces in ${place.name}`, async () => {
+      // Keep resending the marker, because the monitor may not be listening yet.
+      await until(`nft is tracing in ${place.name}`, async () => {
         await tracer.#sendMark();
         return tracer.#lastMark() > 0;
       });
       return tracer;
     } catch (error) {
-      await tracer.stop().catch(() => {}); // what failed first is what the reader needs to see
+      await tracer.stop().catch(() => {}); // don't mask the original error
       throw error;
     }
   }
 
-  /** Begins anew. */
+  /** Discards everything traced so far. */
   async clear(): Promise<void> {
     await this.#upToNow();
     this.#lines.clear();
   }
 
-  /** Whether a packet was dropped since then. */
+  /** Whether a packet was dropped since the last {@link clear}. */
   get sawDrop(): boolean {
     return this.#lines.visits.some(isDropped);
   }
 
-  /** What was seen since {@link clear}, in its order. */
+  /** Returns the chain visits since the last {@link clear}, in order. */
   async visits(): Promise<readonly HookVisit[]> {
     await this.#upToNow();
     const json = await runProgram(this.place.path, "nft", ["--json", "list", "chains"]);
-    // nft's format, libnftables-json(5)
+    // See libnftables-json(5) for the format.
     const { nftables } = JSON.parse(json) as {
       readonly nftables: readonly { readonly chain?: ListedChain }[];
     };
@@ -136,10 +136,10 @@ export class Tracer {
     await runProgram(this.place.path, "nft", ["-f", "-"], { input: tables });
   }
 
-  /** The kernel tells in order: what is seen of a packet of our own comes after all that was before it. */
+  /** Waits for pending trace events. They arrive in order, so a marker packet acts as a barrier. */
   async #upToNow(): Promise<void> {
     await this.#sendMark();
-    await until(`nft has told all of ${this.place.name}`, () => this.#lastMark() === this.#marks);
+    await until(`the trace of ${this.place.name} is flushed`, () => this.#lastMark() === this.#marks);
     if (this.#failure !== undefined) throw this.#failure;
   }
 
@@ -153,7 +153,7 @@ export class Tracer {
     await closed(socket);
   }
 
-  /** The last of our own packets that has come through everything; 0 before the first. */
+  /** Sequence number of the last fully traced marker packet, or 0 if there is none yet. */
   #lastMark(): number {
     const arrived = this.#lines.visits.findLast(
       ({ chain, packet, policy }) =>

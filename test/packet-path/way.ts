@@ -9,27 +9,27 @@ import { journeyOf, type Passage, vxlanPort } from "./journey.ts";
 import { clientPort, type PlaceName, type Stage } from "./stage.ts";
 import { Tracer } from "./tracer.ts";
 
-/** One datagram, and what is to become of it. */
+/** A test datagram and its expected outcome. */
 export interface Way {
   readonly from: PlaceName;
-  /** The address to send from; the kernel chooses one without. */
+  /** The source address. By default the kernel chooses one. */
   readonly source?: string;
   readonly to: readonly [address: string, port: number];
   readonly message?: Buffer;
   readonly ends: "answered" | "dropped";
-  /** Whether frames on a bridge pass IP's rules, as br_netfilter has it where nobody turned it off; true. */
+  /** Whether bridged frames traverse the IP hooks. Defaults to true, as br_netfilter does. */
   readonly bridgeNetfilter?: boolean;
-  /** Changes the stage, for this way and those that follow. */
+  /** Modifies the topology for this scenario and all later ones. */
   readonly before?: (stage: Stage) => Promise<void>;
 }
 
-/** Ports that the page names; all others are given by chance. */
+/** Ports that the document shows by number. All others are ephemeral. */
 export const namedPorts: ReadonlySet<number> = new Set([53, 80, 8080, 8081, 61053, clientPort, vxlanPort]);
 
-/** How long an answer may take, ms; only what is broken takes it all. */
+/** How long to wait for a reply. Only a failing scenario waits this long. */
 const patienceMs = 10_000;
 
-/** Sends the datagram of each way in turn and gives its hops as a Markdown table, by the ways' names. */
+/** Runs the scenarios in order and returns a Markdown hop table for each, keyed by name. */
 export async function traceWays(
   stage: Stage,
   ways: Readonly<Record<string, Way>>,
@@ -41,7 +41,7 @@ export async function traceWays(
       try {
         if (way.before !== undefined || tracers.length === 0) {
           await way.before?.(stage);
-          // Whoever traces does not know rules that came after him.
+          // Restart the tracers, because nft can't resolve rules added after it started.
           await stopAll(tracers);
           for (const place of stage.places.values()) tracers.push(await Tracer.start(place));
         }
@@ -66,15 +66,15 @@ async function traceWay(stage: Stage, tracers: readonly Tracer[], way: Way): Pro
   if (from === undefined || netns === undefined) throw new Error(`there is no place ${way.from}`);
   for (const name of ["bridge-nf-call-iptables", "bridge-nf-call-ip6tables"])
     setSysctl(host.netns, `net/bridge/${name}`, (way.bridgeNetfilter ?? true) ? "1" : "0");
-  // What is known of a flow already would be judged by that.
+  // A leftover conntrack entry would change how the packet is handled.
   for (const place of new Set([from, netns])) await runProgram(place.path, "conntrack", ["--flush"]);
   return hopTable(await followDatagram(from, way, tracers), { links, ports: namedPorts });
 }
 
-/** A datagram, and what is to become of it. */
+/** The packet to send and its expected outcome. */
 type Datagram = Omit<Way, "from" | "bridgeNetfilter" | "before">;
 
-/** Sends a datagram, and returns its way and that of the answer, as far as the tracers watch. */
+/** Sends a datagram and returns its forward and return paths through the traced namespaces. */
 export async function followDatagram(
   from: Place,
   datagram: Datagram,
@@ -88,7 +88,7 @@ export async function followDatagram(
   return journeyOf(from.name, seen);
 }
 
-/** Resolves once what is to become of the datagram has come true. */
+/** Resolves once the datagram has been answered or dropped, whichever is expected. */
 async function send(
   from: Place,
   { to: [address, port], source, message = Buffer.from("hello"), ends }: Datagram,
@@ -97,10 +97,10 @@ async function send(
   const socket = await bindUdp(from, source ?? (address.includes(":") ? "::" : "0.0.0.0"), clientPort);
   try {
     const answered = once(socket, "message", { signal: AbortSignal.timeout(patienceMs) });
-    answered.catch(() => {}); // nobody waits for it when the datagram is to be dropped
+    answered.catch(() => {}); // not awaited when a drop is expected
     socket.send(message, port, address);
     if (ends === "answered") await answered;
-    else await until("the datagram was dropped", () => tracers.some(({ sawDrop }) => sawDrop));
+    else await until("the datagram is dropped", () => tracers.some(({ sawDrop }) => sawDrop));
   } finally {
     await closed(socket);
   }

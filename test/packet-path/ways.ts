@@ -6,7 +6,7 @@ import { type Stage, serverPort } from "./stage.ts";
 import type { Way } from "./way.ts";
 
 const [web, old, plain] = ["10.1.0.2", "10.2.0.2", "10.4.0.2"];
-/** The ports of the host that lead to web, which has both families, and to old, which has only IPv4. */
+/** Host ports published for `web` (dual-stack) and `old` (IPv4 only). */
 const [webPort, oldPort] = [8080, 8081];
 const resolver = ["127.0.0.11", 53] as const;
 
@@ -21,16 +21,16 @@ const fromNeighbour: Pick<Way, "to" | "ends" | "from"> = {
   ends: "answered",
 };
 
-/** A firewall that lets nothing through, as many set `FORWARD`. */
+/** Adds a third-party firewall with the common drop policy on `FORWARD`. */
 async function addFirewall({ host: { netns } }: Stage): Promise<void> {
   netns.exec("nft", "add table ip filter");
   netns.exec("nft", "add chain ip filter FORWARD { type filter hook forward priority filter; policy drop; }");
-  await until("weft has put its rule there", () =>
+  await until("weft inserts its accept rule", () =>
     netns.exec("nft", "list table ip filter").includes("accept"),
   );
 }
 
-/** A rule that somebody wrote into the chain that is the users' own. */
+/** Adds a drop rule to the chain reserved for user rules. */
 async function addUsersRule({ host: { netns } }: Stage): Promise<void> {
   await runProgram(netns.path, "nft", [
     "add",
@@ -45,17 +45,19 @@ async function addUsersRule({ host: { netns } }: Stage): Promise<void> {
   ]);
 }
 
-/** The second neighbour's wire becomes a port of the bridge lan0: it has an address there, and asks by it. */
+/** Attaches the second neighbor to bridge lan0, with an address and a route on that subnet. */
 async function addUplink({ host: { netns, far } }: Stage): Promise<void> {
   netns.exec("ip", "link", "add", "up2", "type", "veth", "peer", "name", "wire2", "netns", far.path);
   far.exec("ip", "address", "add", "10.5.0.9/24", "dev", "wire2");
   far.exec("ip", "link", "set", "wire2", "up");
   far.exec("ip", "route", "replace", `${outsideAddresses.ipv4}/32`, "via", "10.5.0.1");
   netns.exec("ip", "link", "set", "up2", "master", "lan0", "up");
-  await until("weft has seen the port", () => netns.exec("nft", "list", "tables").includes("bridge weft"));
+  await until("weft detects the new bridge port", () =>
+    netns.exec("nft", "list", "tables").includes("bridge weft"),
+  );
 }
 
-/** The ways that docs/internals/packet-path.md shows, in the order in which they are gone. */
+/** The scenarios shown in docs/internals/packet-path.md, in execution order. */
 export const ways = {
   "same bridge": { ...inSandbox, bridgeNetfilter: false },
   "same bridge, br_netfilter": inSandbox,

@@ -2,7 +2,7 @@ import { isIpv4, parseAddress } from "../../src/core/index.ts";
 import { inNetnsAt, isKernelError, socketAddress } from "../../src/kernel/index.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 
-/** include/uapi/asm-generic/socket.h, linux/in.h, in6.h and udp.h. */
+/** From include/uapi/asm-generic/socket.h, linux/in.h, in6.h and udp.h. */
 const SO_BROADCAST = 6;
 const SO_MARK = 36;
 const IP_OPTIONS = 4;
@@ -12,26 +12,29 @@ const IPV6_TRANSPARENT = 75;
 const SOL_UDP = 17;
 const UDP_SEGMENT = 103;
 
-/** Where an ordinary UDP socket sends to, and with which tricks. */
+/** Destination and socket options for a datagram sent from an ordinary UDP socket. */
 export interface Sending {
   readonly address: string;
   readonly port: number;
-  /** The link for a multicast or link-local address. */
+  /** The outgoing interface for a multicast or link-local address. */
   readonly link?: string;
-  /** The source address. The sender need not have it. */
+  /** The source address, which may be spoofed. */
   readonly source?: string;
-  /** Default: any. */
+  /** Defaults to an ephemeral port. */
   readonly sourcePort?: number;
-  /** Bytes. The kernel splits the datagram into parts of this size, but only after the firewalls have seen it whole. */
+  /** GSO segment size in bytes. The kernel splits the datagram only after firewalls have seen it whole. */
   readonly segment?: number;
   readonly mark?: number;
   /** Puts IPv4 options or an IPv6 extension header before the UDP header. */
   readonly hasOptions?: boolean;
-  /** Sends to an IPv4 address by an IPv6 socket. */
+  /** Sends to an IPv4-mapped address from an IPv6 socket. */
   readonly isMapped?: boolean;
 }
 
-/** Sends one datagram from the namespace at `netns`. The sender's own firewall may drop it. Throws KernelError. */
+/**
+ * Sends one datagram from the namespace at `netns`. The sender's own firewall may drop it. Throws
+ * KernelError.
+ */
 export function sendFrom(netns: string, sending: Sending, payload: Uint8Array): void {
   const address = parseAddress(sending.address);
   const isMapped = sending.isMapped === true && isIpv4(address);
@@ -57,7 +60,7 @@ function setOptions(fd: number, { link, source, segment, mark, hasOptions }: Sen
   if (link !== undefined) sys.setsockoptBytes(fd, sys.SOL_SOCKET, sys.SO_BINDTODEVICE, Buffer.from(link));
   if (segment !== undefined) sys.setsockopt(fd, SOL_UDP, UDP_SEGMENT, segment);
   if (mark !== undefined) sys.setsockopt(fd, sys.SOL_SOCKET, SO_MARK, mark);
-  // Both are only padding (RFC 791 §3.1, RFC 8200 §4.2).
+  // Both variants contain only padding (RFC 791 §3.1, RFC 8200 §4.2).
   const padding = isFour ? Buffer.of(1, 1, 1, 1) : Buffer.of(0, 0, 1, 4, 0, 0, 0, 0);
   if (hasOptions) sys.setsockoptBytes(fd, level, isFour ? IP_OPTIONS : IPV6_DSTOPTS, padding);
   if (source !== undefined) sys.setsockopt(fd, level, isFour ? IP_TRANSPARENT : IPV6_TRANSPARENT, 1);

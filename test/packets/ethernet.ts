@@ -6,10 +6,9 @@ import {
   parseAddress,
 } from "../../src/core/index.ts";
 
-/** Everybody on the link. */
 export const broadcastMac = macFromBytes(Buffer.alloc(6, 0xff));
 
-/** From and to which interfaces a frame goes on its link. */
+/** The link-layer addressing of a frame. */
 export interface Hop {
   readonly from: MacAddress;
   readonly to: MacAddress;
@@ -17,7 +16,7 @@ export interface Hop {
   readonly vlan?: number;
 }
 
-/** An Ethernet frame around an IPv4 or IPv6 packet. */
+/** Wraps an IPv4 or IPv6 packet in an Ethernet frame. */
 export function frame(hop: Hop, packet: Buffer): Buffer {
   return ethernet(hop, packet.readUInt8(0) >> 4 === 4 ? 0x0800 : 0x86dd, packet);
 }
@@ -25,14 +24,14 @@ export function frame(hop: Hop, packet: Buffer): Buffer {
 /** ETH_P_ARP */
 const etherTypeArp = 0x0806;
 
-/** What an ARP packet says (RFC 826): `sender` is at the frame's source, and asks or tells `target`. */
+/** ARP packet fields (RFC 826). The hardware addresses are taken from the enclosing frame. */
 export interface Arp {
   readonly operation: "request" | "reply";
   readonly sender: string;
   readonly target: string;
 }
 
-/** An ARP packet in its frame. A gratuitous one has its sender as its target. */
+/** Builds an ARP frame. For a gratuitous ARP, set the target equal to the sender. */
 export function arp(hop: Hop, { operation, sender, target }: Arp): Buffer {
   const ofTarget = operation === "request" ? Buffer.alloc(6) : macToBytes(hop.to);
   return ethernet(
@@ -48,7 +47,7 @@ export function arp(hop: Hop, { operation, sender, target }: Arp): Buffer {
   );
 }
 
-/** The address that an ARP reply tells the place of; undefined for any other frame. */
+/** Returns the sender IP of an ARP reply, or undefined for any other frame. */
 export function answeredByArp(received: Buffer): string | undefined {
   if (received.length < 42 || received.readUInt16BE(12) !== etherTypeArp) return undefined;
   return received.readUInt16BE(20) === 2 ? [...received.subarray(28, 32)].join(".") : undefined;

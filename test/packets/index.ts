@@ -1,4 +1,4 @@
-/** Packets made by hand, and the raw sockets that send and hear them: what an attacker has. */
+/** Handcrafted packets, and raw sockets to send and capture them, for simulating an attacker. */
 export * from "./datagram.ts";
 export * from "./ethernet.ts";
 export * from "./internet.ts";

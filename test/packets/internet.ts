@@ -1,17 +1,17 @@
 import { addressToBytes, type IpAddress, isIpv4, parseAddress } from "../../src/core/index.ts";
 import type { Message } from "./messages.ts";
 
-/** From whom to whom a packet says it goes, whoever sends it. */
+/** IP header fields. The source address may be spoofed. */
 export interface Route {
   readonly source: string;
   readonly target: string;
-  /** IPv4's time to live; 64 if not said. */
+  /** The IPv6 hop limit or IPv4 TTL. Defaults to 64. */
   readonly hopLimit?: number;
-  /** IPv4's options (RFC 791 §3.1), a multiple of 4 bytes. */
+  /** IPv4 options (RFC 791 §3.1). The length must be a multiple of 4 bytes. */
   readonly options?: Uint8Array;
 }
 
-/** An IPv4 or IPv6 packet with its checksums. Throws INVALID_ADDRESS. */
+/** Builds an IPv4 or IPv6 packet with valid checksums. Throws INVALID_ADDRESS. */
 export function packet(route: Route, message: Message): Buffer {
   const source = parseAddress(route.source);
   const target = parseAddress(route.target);
@@ -31,7 +31,7 @@ function ipv4Packet(
   const header = Buffer.alloc(20);
   header[0] = 0x45 + options.length / 4;
   header.writeUInt16BE(header.length + options.length + payload.length, 2);
-  header.writeUInt16BE(0x7e57, 4); // identification: fragments of one packet are told by it
+  header.writeUInt16BE(0x7e57, 4); // identification, for fragment reassembly
   header[8] = hopLimit;
   header[9] = protocol;
   header.set(addressToBytes(source), 12);
@@ -59,7 +59,7 @@ function ipv6Packet(
   return Buffer.concat([header, payload]);
 }
 
-/** The message with its checksum, which covers the addresses too, except in ICMP for IPv4 (RFC 8200 §8.1). */
+/** Fills in the checksum, which covers a pseudo-header except in ICMPv4 (RFC 8200 §8.1). */
 function checked(source: IpAddress, target: IpAddress, message: Message): Buffer {
   const bytes = Buffer.from(message.bytes);
   if (message.checksumAt === undefined) return bytes;
@@ -76,7 +76,7 @@ function checked(source: IpAddress, target: IpAddress, message: Message): Buffer
   return bytes;
 }
 
-/** Returns the checksum of RFC 1071. */
+/** Computes the Internet checksum (RFC 1071). */
 export function internetChecksum(bytes: Buffer): number {
   const even = bytes.length % 2 === 0 ? bytes : Buffer.concat([bytes, Buffer.alloc(1)]);
   let sum = 0;
@@ -85,12 +85,12 @@ export function internetChecksum(bytes: Buffer): number {
   return ~sum & 0xffff;
 }
 
-/** An IPv4 loose source route (RFC 791 §3.1) by way of `via`, for {@link Route.options}. */
+/** Builds an IPv4 loose source route option (RFC 791 §3.1) through `via`. */
 export function sourceRoute(via: string): Uint8Array {
   return Buffer.concat([Buffer.from([131, 7, 4]), addressToBytes(parseAddress(via)), Buffer.from([0])]);
 }
 
-/** Puts an IPv6 routing header of type 0 (RFC 2460 §4.4) by way of `via` into a packet. */
+/** Inserts an IPv6 type 0 routing header (RFC 2460 §4.4) that routes the packet through `via`. */
 export function withRoutingHeader(packet: Buffer, via: string): Buffer {
   const header = Buffer.from(packet.subarray(0, 40));
   const extension = Buffer.concat([
@@ -102,7 +102,7 @@ export function withRoutingHeader(packet: Buffer, via: string): Buffer {
   return Buffer.concat([header, extension, packet.subarray(40)]);
 }
 
-/** A packet in two fragments; the first has `bytes` of what follows its header, a multiple of 8. */
+/** Splits a packet into two fragments at payload offset `bytes`, which must be a multiple of 8. */
 export function inTwo(packet: Buffer, bytes: number): readonly [Buffer, Buffer] {
   const fragment = packet.readUInt8(0) >> 4 === 4 ? ipv4Fragment : ipv6Fragment;
   return [fragment(packet, 0, bytes), fragment(packet, bytes)];

@@ -7,15 +7,15 @@ import {
 } from "../../src/core/index.ts";
 import { icmp, type Message } from "./messages.ts";
 
-/** Messages of neighbour discovery (RFC 4861 §4). They count only with hop limit 255. */
+/** Neighbor Discovery messages (RFC 4861 §4) are valid only with a hop limit of 255. */
 export const onLinkHopLimit = 255;
-/** All nodes of a link, and the interfaces that listen to it. */
+/** The link-local all-nodes multicast address and its MAC address. */
 export const allNodes = {
   address: "ff02::1",
   mac: macFromBytes(Buffer.from("333300000001", "hex")),
 } as const;
 
-/** "`target` is at `mac`": unsolicited, and to be believed over what was known before (§4.4). */
+/** Builds an unsolicited advertisement that `target` is at `mac`, with the Override flag (§4.4). */
 export function neighbourAdvertisement(target: string, mac: MacAddress): Message {
   const override = 0x20;
   return icmp(
@@ -26,18 +26,18 @@ export function neighbourAdvertisement(target: string, mac: MacAddress): Message
   );
 }
 
-/** "Where is `target`? I am at `mac`" (§4.3). */
+/** Builds a solicitation for `target`, with `mac` as the source link-layer address (§4.3). */
 export function neighbourSolicitation(target: string, mac: MacAddress): Message {
   return icmp(6, 135, 0, Buffer.concat([Buffer.alloc(4), bytesOf(target), linkAddress(1, mac)]));
 }
 
-/** What a router says of itself and its link. */
+/** The contents of a router advertisement. */
 export interface Advertised {
-  /** How long it is a default router; none in seconds. */
+  /** How long the sender may be used as a default router. 0 means it is not one. */
   readonly lifetimeSeconds: number;
-  /** A /64 that everybody is to make an address of (§4.6.2). */
+  /** A /64 prefix for address autoconfiguration (§4.6.2). */
   readonly prefix?: string;
-  /** A name server (RFC 8106 §5.1). */
+  /** A recursive DNS server (RFC 8106 §5.1). */
   readonly nameServer?: string;
 }
 
@@ -56,7 +56,7 @@ export function routerAdvertisement({ lifetimeSeconds, prefix, nameServer }: Adv
   return icmp(6, 134, 0, Buffer.concat([head, ...options]));
 }
 
-/** "For `destination`, `better` is the next hop", which is at `mac` (§4.5). */
+/** Builds a redirect that makes `better`, at `mac`, the next hop for `destination` (§4.5). */
 export function redirect(destination: string, better: string, mac: MacAddress): Message {
   return icmp(
     6,
@@ -66,7 +66,7 @@ export function redirect(destination: string, better: string, mac: MacAddress): 
   );
 }
 
-/** §4.6.1: type 1 is the sender's, 2 the target's. */
+/** Builds a link-layer address option (§4.6.1): type 1 for the source, 2 for the target. */
 function linkAddress(type: 1 | 2, mac: MacAddress): Buffer {
   return Buffer.concat([Buffer.from([type, 1]), macToBytes(mac)]);
 }
@@ -75,7 +75,7 @@ function bytesOf(address: string): Uint8Array {
   return addressToBytes(parseAddress(address));
 }
 
-/** Where solicitations for an address go (RFC 4291 §2.7.1), and who listens there. */
+/** Returns the solicited-node multicast address (RFC 4291 §2.7.1) and its MAC address. */
 export function solicitedNode(address: string): { readonly address: string; readonly mac: MacAddress } {
   const [a = 0, b = 0, c = 0] = bytesOf(address).subarray(13);
   const hex = (value: number) => value.toString(16).padStart(2, "0");

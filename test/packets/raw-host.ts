@@ -2,15 +2,15 @@ import { inNetnsAt } from "../../src/kernel/netns.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { received } from "./raw-link.ts";
 
-/** Protocols that are listened to, IPPROTO_*. */
+/** The IPPROTO_* numbers to capture. */
 const protocols = [
   { domain: sys.AF_INET, numbers: [1, 6, 17] },
   { domain: sys.AF_INET6, numbers: [58, 6, 17] },
 ] as const;
 
 /**
- * Hears what a namespace takes for itself: every packet of UDP, TCP and ICMP that passed its firewall, for
- * whichever port and whether a program listens there or not.
+ * Captures every UDP, TCP and ICMP packet that passes a namespace's firewall and is delivered locally,
+ * whether or not a process is listening on its port.
  */
 export class RawHost {
   readonly #fds: readonly number[];
@@ -19,7 +19,7 @@ export class RawHost {
     this.#fds = fds;
   }
 
-  /** Listens in the namespace at `netns`. Throws KernelError. */
+  /** Starts capturing in the namespace at `netns`. Throws KernelError. */
   static open(netns: string): RawHost {
     const fds: number[] = [];
     try {
@@ -35,7 +35,7 @@ export class RawHost {
     return new RawHost(fds);
   }
 
-  /** What came since this was last asked: whole packets of IPv4, what IPv6 packets carried. */
+  /** Returns the packets captured since the last call. Only IPv4 packets include the IP header. */
   heard(): readonly Buffer[] {
     return this.#fds.flatMap((fd) => received(fd, "raw socket"));
   }

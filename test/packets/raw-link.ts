@@ -3,7 +3,7 @@ import { inNetnsAt, NetlinkSocket, rtnetlink } from "../../src/kernel/netlink/in
 import { NETLINK_ROUTE } from "../../src/kernel/netlink/socket.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 
-/** include/uapi/linux/if_packet.h, if_ether.h. */
+/** From include/uapi/linux/if_packet.h and if_ether.h. */
 const AF_PACKET = 17;
 const SOL_PACKET = 263;
 const PACKET_ADD_MEMBERSHIP = 1;
@@ -12,15 +12,12 @@ const PACKET_VNET_HDR = 15;
 const PACKET_IGNORE_OUTGOING = 23;
 const ETH_P_ALL = 3;
 
-/** Enough for any frame of a veth pair that was not made for offloading. */
+/** Large enough for any veth frame that doesn't use segmentation offload. */
 const frameBytes = 65_536;
 
-/**
- * A link as somebody with raw sockets has it: any frame can be sent, and all that comes is heard, for
- * whomever it is (promiscuous).
- */
+/** A promiscuous packet socket that sends arbitrary frames and captures all incoming ones. */
 export class RawLink {
-  /** The interface's own address. */
+  /** The interface's MAC address. */
   readonly mac: MacAddress;
   readonly #fd: number;
   readonly #name: string;
@@ -31,7 +28,7 @@ export class RawLink {
     this.mac = mac;
   }
 
-  /** Opens a link of the namespace at `netns`. Throws KernelError when there is none of that name. */
+  /** Opens an interface in the namespace at `netns`. Throws KernelError if it doesn't exist. */
   static open(netns: string, name: string): RawLink {
     const fd = inNetnsAt(netns, () => sys.socket(AF_PACKET, sys.SOCK_RAW, 0));
     try {
@@ -54,36 +51,36 @@ export class RawLink {
     }
   }
 
-  /** Sends a frame. Where the kernel can go on at once, it has arrived when this returns. Throws KernelError. */
+  /** Sends a frame. Delivery is synchronous unless the kernel has to queue it. Throws KernelError. */
   send(frame: Uint8Array): void {
     sys.send(this.#fd, frame, "send", `frame on ${this.#name}`);
   }
 
   /**
-   * Sends a frame, and leaves a checksum to the last network card on its way. That card sums the bytes from `start` on, and writes the
-   * result `offset` bytes further. Nothing else can be sent afterwards.
+   * Sends a frame with checksum offload: the last NIC on its path sums the bytes from `start` and writes the
+   * result at `start + offset`. The socket can't send other frames afterward.
    */
   sendWithLateChecksum(frame: Uint8Array, start: number, offset: number): void {
     sys.setsockopt(this.#fd, SOL_PACKET, PACKET_VNET_HDR, 1);
-    const header = Buffer.alloc(10); // struct virtio_net_hdr of include/uapi/linux/virtio_net.h
+    const header = Buffer.alloc(10); // struct virtio_net_hdr (include/uapi/linux/virtio_net.h)
     header[0] = 1; // VIRTIO_NET_HDR_F_NEEDS_CSUM
     header.writeUInt16LE(start, 6);
     header.writeUInt16LE(offset, 8);
     this.send(Buffer.concat([header, frame]));
   }
 
-  /** The frames that came since this was last asked. */
+  /** Returns the frames captured since the last call. */
   heard(): readonly Buffer[] {
     return received(this.#fd, this.#name);
   }
 
-  /** Resolves once the kernel has given the socket up. */
+  /** Resolves once the kernel has released the socket. */
   close(): Promise<void> {
     return sys.closeSlowly(this.#fd);
   }
 }
 
-/** The number and the address of a link. */
+/** Returns an interface's index and MAC address. */
 export function linkOf(netns: string, name: string): { readonly index: number; readonly mac: MacAddress } {
   const socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_ROUTE));
   try {
@@ -95,7 +92,7 @@ export function linkOf(netns: string, name: string): { readonly index: number; r
   }
 }
 
-/** All datagrams that wait in a socket. */
+/** Reads all queued datagrams from a socket without blocking. */
 export function received(fd: number, name: string): readonly Buffer[] {
   const datagrams: Buffer[] = [];
   const buffer = Buffer.alloc(frameBytes);

@@ -2,7 +2,7 @@ import { copyFileSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { findProgram, ownNetns, runProgram } from "./programs.ts";
 
-/** The archive of a root folder with busybox-static and a link for each of its commands; made in `folder`. */
+/** Builds a rootfs tarball in `folder`, with busybox-static and a symlink for each applet. */
 export async function busyboxImage(folder: string): Promise<Buffer> {
   const root = join(folder, "rootfs");
   const bin = join(root, "bin");

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../e2e/until.ts";
 
-/** The control groups called `name` at the top of any hierarchy, version 1 or 2. */
+/** Finds the top-level cgroups named `name` in all v1 and v2 hierarchies. */
 export function cgroupsCalled(name: string): readonly string[] {
   return readFileSync("/proc/self/mounts", "utf8")
     .split("\n")
@@ -12,21 +12,24 @@ export function cgroupsCalled(name: string): readonly string[] {
     .filter((folder) => existsSync(folder));
 }
 
-/** Removes a control group with all below it. Throws EBUSY while a process is in one. */
+/** Removes a cgroup and its descendants. Throws EBUSY if any still contains a process. */
 export function removeCgroup(folder: string): void {
   for (const entry of readdirSync(folder, { withFileTypes: true }))
     if (entry.isDirectory()) removeCgroup(join(folder, entry.name));
   rmdirSync(folder);
 }
 
-/** Removes the control groups called `name` once they are empty. A dead process leaves them a moment after its parent has heard. */
+/**
+ * Removes the cgroups named `name` once they are empty. A dead process can linger in its cgroup briefly after
+ * its parent is notified.
+ */
 export async function removeCgroupsCalled(name: string): Promise<void> {
-  await until(`control groups called ${name} are gone`, () => {
+  await until(`the cgroups named ${name} are removed`, () => {
     try {
       for (const group of cgroupsCalled(name)) removeCgroup(group);
       return true;
     } catch {
-      return false; // a process is still in one
+      return false; // not empty yet
     }
   });
 }

@@ -4,8 +4,8 @@ import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
 import { findProgram } from "./programs.ts";
 
 /**
- * Returns the folder of conda-forge's builds of some packages, for programs that Debian lacks or has only in an old version.
- * They are installed once, into the cache. Throws if micromamba is missing or cannot install them.
+ * Installs conda-forge packages into the cache on first use and returns the install prefix. Used for tools
+ * that are missing or outdated in Debian. Throws if micromamba is missing or fails.
  */
 export function condaFolder(...packages: readonly string[]): string {
   const kept = path.join(cacheFolder(), packages.join("+").replaceAll("=", "-"));
@@ -18,8 +18,8 @@ export function condaFolder(...packages: readonly string[]): string {
   return path.join(folder, "env");
 }
 
-/** Returns the folder of a Podman 5 with netavark. Debian 12 has only Podman 4. */
+/** Returns the install prefix of Podman 5 and netavark. Debian 12 only ships Podman 4. */
 export const podman5 = () => condaFolder("podman=5.8", "netavark=1.17");
 
-/** Returns the path of Docker Compose 2 or newer. Debian 12 has only version 1, which no longer gets fixes. */
+/** Returns the path of Docker Compose 2 or later. Debian 12 only ships the unmaintained v1. */
 export const dockerCompose = () => path.join(condaFolder("docker-compose"), "bin/docker-compose");

@@ -1,4 +1,4 @@
-// Images from Debian's packages that stand in for those of Docker Hub, as far as the examples use them.
+// Minimal stand-ins for the Docker Hub images that the examples use, built from Debian packages.
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -21,7 +21,7 @@ const users: readonly Entry[] = [
   { name: "var/run", symlink: "/run" },
 ];
 
-/** Returns one layer with the files of packages, without those in the folder `except`. */
+/** Builds a layer from packages and their dependencies, skipping the packages in `except`. */
 function layerOf(packages: readonly string[], except: readonly string[] = []): Buffer {
   const archives = debianArchives(...packages);
   const root = mkdtempSync(join(tmpdir(), "weft-layer-"));
@@ -47,7 +47,7 @@ function layerOf(packages: readonly string[], except: readonly string[] = []): B
 
 let base: Buffer | undefined;
 
-/** Returns an image of Debian's packages on a base that all such images share. */
+/** Builds an image from Debian packages on top of a shared base layer. */
 export function debianImage(
   packages: readonly string[],
   files: readonly Entry[],
@@ -105,7 +105,7 @@ export const postgresImage = () =>
     },
   );
 
-/** Returns what the Dockerfile of examples/shop/app describes. */
+/** Builds the equivalent of the Dockerfile in examples/shop/app. */
 export const shopImage = (version: number) =>
   debianImage(
     ["python3", "python3-psycopg2", "python3-redis"],

@@ -3,7 +3,10 @@ import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { debianArchives } from "./debian-suite.ts";
 
-/** Fills a new folder for `--rootfs` with Debian's packages, and with `files` by their paths. Nothing is installed on the machine. */
+/**
+ * Creates a `--rootfs` directory from Debian packages and `files` (contents keyed by path), without
+ * installing anything on the host.
+ */
 export function makeDebianRoot(
   root: string,
   packages: readonly string[],

@@ -7,9 +7,8 @@ import { findProgram } from "./programs.ts";
 const keyring = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /**
- * Returns a folder with the files of some packages of another Debian release than this machine's, such as `trixie`. They are
- * unpacked once, into the cache, without the packages that they depend on. Removing the folder gets newer ones. Throws if apt
- * cannot get them.
+ * Unpacks packages from another Debian release, such as `trixie`, without their dependencies, and returns the
+ * directory. The directory is cached; delete it to pick up newer versions. Throws if the download fails.
  */
 export function debianFolder(suite: string, ...packages: readonly string[]): string {
   return keptFolder(path.join(cacheFolder(), [suite, ...packages].join("+")), (empty) => {
@@ -21,12 +20,12 @@ export function debianFolder(suite: string, ...packages: readonly string[]): str
   });
 }
 
-/** Packages that others depend on, but that a test gets only if it names them. They have hundreds of megabytes. */
+/** Dependencies that are skipped unless requested explicitly. They add hundreds of megabytes. */
 const needless = /^(libllvm|libz3|perl|libperl|locales|libc-l10n|dpkg|debconf|iproute2|ucf)/;
 
 /**
- * Returns a folder with a tar archive for each of some packages of Debian 12 and of those that they depend on, named after the package.
- * No script of a package runs. They are fetched once, into the cache. Throws if apt cannot get them.
+ * Returns a cached directory with one tarball, named after the package, for each given Debian 12 package and
+ * its dependencies. Runs no maintainer scripts. Throws if the download fails.
  */
 export function debianArchives(...packages: readonly string[]): string {
   return keptFolder(path.join(cacheFolder(), ["archives", ...packages].join("+")), (empty) => {
@@ -57,7 +56,7 @@ export function debianArchives(...packages: readonly string[]): string {
   });
 }
 
-/** Sets apt up for a release, in a new folder below `parent`, as on a machine without any package. */
+/** Sets up a private apt state for a release under `parent`, with no packages marked as installed. */
 function aptFor(suite: string, parent: string) {
   const work = path.join(parent, "apt");
   for (const folder of ["lists/partial", "no-parts"]) mkdirSync(path.join(work, folder), { recursive: true });
@@ -69,13 +68,13 @@ function aptFor(suite: string, parent: string) {
     "Dir::State::Lists": `${work}/lists`,
     "Dir::State::Status": `${work}/status`,
     "Dir::Cache": work,
-    "APT::Sandbox::User": "root", // apt's own user may not write to the cache of root
+    "APT::Sandbox::User": "root", // the _apt user can't write to root's cache
   }).flatMap(([name, value]) => ["-o", `${name}=${value}`]);
   run(work, "apt-get", ...options, "update", "-q");
   return { work, options };
 }
 
-/** Returns the address of the Debian archive that this machine uses. */
+/** Returns the URL of this machine's Debian mirror. */
 export function mirror(): string {
   const sources = run("/", "apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)");
   const found = sources.split("\n").find((address) => /\/debian\/?$/.test(address));

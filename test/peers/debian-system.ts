@@ -4,19 +4,20 @@ import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
 import { mirror } from "./debian-suite.ts";
 import { findProgram } from "./programs.ts";
 
-/** What a provider's image has besides Debian's base. */
+/** Packages that a typical cloud image adds to the Debian base system. */
 const installed = ["systemd", "dbus", "openssh-server", "sudo", "xz-utils", "busybox-static"];
-/** What the system's apt can install without a network. */
+/** Packages available from the image's offline apt repository. */
 const offered = ["runc", "conmon", "skopeo", "tini", "etcd-server", "systemd-resolved"];
 
 /**
- * Returns the root folder of a new Debian 12 with systemd and sshd, and with neither weft nor Node. debootstrap makes it once, in the
- * cache. Do not change it: lay an overlay over it. Throws if the packages cannot be fetched.
+ * Returns the rootfs of a fresh Debian 12 with systemd and sshd but no weft or Node. It is built once with
+ * debootstrap and cached, so mount an overlay instead of modifying it. Throws if the packages can't be
+ * fetched.
  */
 export function debianSystem(): string {
   return keptFolder(path.join(cacheFolder(), ["system", ...installed, ...offered].join("+")), (root) => {
     const options = ["--variant=minbase", `--include=${installed.join(",")}`];
-    // In a mount namespace, because debootstrap mounts /proc and /sys.
+    // Run in a mount namespace, because debootstrap mounts /proc and /sys.
     const script = `set -e
       ${findProgram("debootstrap")} ${options.join(" ")} bookworm "$0" '${mirror()}'
       chroot "$0" sh -ec '${localArchive}'`;
@@ -24,7 +25,10 @@ export function debianSystem(): string {
   });
 }
 
-/** Returns a copy of {@link debianSystem} in which apt has installed the offered packages. Only weft starts an etcd there. */
+/**
+ * Returns a copy of {@link debianSystem} with the `offered` packages installed. The etcd unit is disabled,
+ * because weft starts its own etcd.
+ */
 export function debianSystemWithPrograms(): string {
   const plain = debianSystem();
   return keptFolder(`${plain}+installed`, (root) => {
@@ -35,7 +39,7 @@ export function debianSystemWithPrograms(): string {
   });
 }
 
-/** Replaces apt's sources by a folder with the offered packages, and forgets the lists, as a provider's image does. */
+/** Script that points apt at a local repository and clears the package lists, as in a cloud image. */
 const localArchive = `
   apt-get clean
   apt-get update

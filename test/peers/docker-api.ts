@@ -1,7 +1,7 @@
 import { Agent, type IncomingMessage, request } from "node:http";
 import { text } from "node:stream/consumers";
 
-/** Calls of Docker's HTTP API over its unix socket (docs.docker.com/engine/api). */
+/** A Docker Engine API client that connects over a Unix socket (docs.docker.com/engine/api). */
 export class DockerApi {
   readonly #socketPath: string;
   readonly #agent = new Agent({ keepAlive: true });
@@ -10,23 +10,23 @@ export class DockerApi {
     this.#socketPath = socketPath;
   }
 
-  /** What the engine answers to a GET, parsed. */
+  /** Sends a GET request and parses the JSON response. */
   async get<T>(path: string): Promise<T> {
     return JSON.parse(await this.#call("GET", path)) as T; // the caller knows the API
   }
 
-  /** Sends `body` as JSON, or none, and gives the parsed answer; undefined for an empty one. */
+  /** Posts an optional JSON body and returns the parsed response, or undefined if it is empty. */
   async post<T>(path: string, body?: unknown): Promise<T> {
     const answer = await this.postForText(path, body);
     return (answer === "" ? undefined : JSON.parse(answer)) as T; // the caller knows the API
   }
 
-  /** The same where the answer is no JSON. */
+  /** Like {@link post}, but returns the raw response body. */
   postForText(path: string, body?: unknown): Promise<string> {
     return this.#call("POST", path, "application/json", body === undefined ? "" : JSON.stringify(body));
   }
 
-  /** Sends an archive. */
+  /** Posts a tar archive. */
   upload(path: string, tar: Uint8Array): Promise<string> {
     return this.#call("POST", path, "application/x-tar", tar);
   }
@@ -35,7 +35,7 @@ export class DockerApi {
     await this.#call("DELETE", path);
   }
 
-  /** Gives up the connections that are kept. */
+  /** Closes the keep-alive connections. */
   close(): void {
     this.#agent.destroy();
   }
@@ -63,15 +63,15 @@ export class DockerApi {
   }
 }
 
-/** A refusal by the engine, in its words. */
+/** An error response from the Docker Engine, including its message. */
 class DockerError extends Error {}
 
-/** Far more than any call takes: publishing 100 ports takes 6 s. */
+/** Well above the slowest call: publishing 100 ports takes 6 s. */
 const callLimitMs = 120_000;
 
 function messageOf(answer: string): string {
   try {
-    return (JSON.parse(answer) as { readonly message: string }).message; // the API's form of errors
+    return (JSON.parse(answer) as { readonly message: string }).message; // the API's error format
   } catch {
     return answer;
   }

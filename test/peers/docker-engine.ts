@@ -1,24 +1,21 @@
 import { DockerApi } from "./docker-api.ts";
 
-/** What a container is made with; Docker's own names where they say enough. */
 export interface ContainerOptions {
   readonly name: string;
-  /** A network's name or id; the default bridge if not said, `none` for no network. */
+  /** Network name or ID, or `none` for no network. Defaults to the default bridge. */
   readonly network?: string;
   readonly aliases?: readonly string[];
-  /** `sleep` for ever if not said. */
+  /** Defaults to sleeping forever. */
   readonly command?: readonly string[];
-  /** Container port with protocol, and the host's: `{ "80/tcp": "8080" }`. The key of one that is not published has "". */
+  /** Maps container ports to host ports, as in `{ "80/tcp": "8080" }`. "" leaves the host port unset. */
   readonly ports?: Readonly<Record<string, string>>;
 }
 
-/** A container that was made. */
 export interface Container {
   readonly id: string;
   readonly name: string;
 }
 
-/** A network that is made; Docker's names. */
 export interface NetworkOptions {
   readonly name: string;
   readonly driver?: string;
@@ -38,7 +35,7 @@ interface ContainerInspect {
 const image = "busybox";
 const forever = ["sleep", "2147483647"];
 
-/** What tests and benches ask of a Docker Engine. Throws DockerError with the engine's words. */
+/** Docker Engine operations for tests and benchmarks. API errors are thrown as DockerError. */
 export class DockerEngine {
   readonly api: DockerApi;
 
@@ -46,17 +43,17 @@ export class DockerEngine {
     this.api = new DockerApi(socketPath);
   }
 
-  /** `20.10.24+dfsg1`. */
+  /** Returns the Engine version, such as `20.10.24+dfsg1`. */
   async version(): Promise<string> {
     return (await this.api.get<{ readonly Version: string }>("/version")).Version;
   }
 
-  /** Makes an image of a root folder's archive, under the name that containers here are made of. */
+  /** Imports a rootfs tarball as the image that all test containers use. */
   async importImage(tar: Uint8Array): Promise<void> {
     await this.api.upload(`/images/create?fromSrc=-&repo=${image}`, tar);
   }
 
-  /** Gives its id. */
+  /** Returns the new network's ID. */
   async createNetwork({ name, driver, internal, ipv6, subnet, options }: NetworkOptions): Promise<string> {
     const { Id } = await this.api.post<{ readonly Id: string }>("/networks/create", {
       Name: name,
@@ -74,7 +71,7 @@ export class DockerEngine {
     return this.api.delete(`/networks/${network}`);
   }
 
-  /** Makes a container that is not started. */
+  /** Creates a container without starting it. */
   async createContainer(options: ContainerOptions): Promise<Container> {
     const { name, network, aliases, command = forever, ports = {} } = options;
     const bindings = Object.entries(ports).map(([port, hostPort]) => [port, [{ HostPort: hostPort }]]);
@@ -97,14 +94,14 @@ export class DockerEngine {
     await this.api.postForText(`/containers/${id}/start`);
   }
 
-  /** Makes a container and starts it. */
+  /** Creates and starts a container. */
   async run(options: ContainerOptions): Promise<Container> {
     const container = await this.createContainer(options);
     await this.start(container);
     return container;
   }
 
-  /** Ends a container and removes it. */
+  /** Kills and removes a container. */
   remove({ id }: Container): Promise<void> {
     return this.api.delete(`/containers/${id}?force=1&v=1`);
   }
@@ -121,7 +118,7 @@ export class DockerEngine {
     return this.api.get(`/containers/${id}/json`);
   }
 
-  /** A container's IPv4 address on a network, by the network's name. Throws when it has none. */
+  /** Returns a container's IPv4 address on the named network. Throws if it has none. */
   async address(container: Container, network: string): Promise<string> {
     const { NetworkSettings } = await this.inspect(container);
     const address = NetworkSettings.Networks[network]?.IPAddress ?? "";
@@ -129,12 +126,12 @@ export class DockerEngine {
     return address;
   }
 
-  /** Runs a command in a running container and gives what it printed. Throws with that when it fails. */
+  /** Runs a command in a running container and returns its output. Throws on a nonzero exit code. */
   async exec({ id, name }: Container, ...command: readonly string[]): Promise<string> {
     const { Id } = await this.api.post<{ readonly Id: string }>(`/containers/${id}/exec`, {
       AttachStdout: true,
       AttachStderr: true,
-      Tty: true, // what is printed then comes unframed
+      Tty: true, // disables stream multiplexing
       Cmd: command,
     });
     const output = await this.api.postForText(`/exec/${Id}/start`, { Detach: false, Tty: true });

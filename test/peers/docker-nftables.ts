@@ -1,12 +1,13 @@
-/** A bridge network of Docker's, as far as its rules depend on it. */
+/** The properties of a Docker bridge network that affect its firewall rules. */
 export interface DockerBridge {
   readonly bridge: string;
   readonly internal?: boolean;
 }
 
 /**
- * For nft -f: the forward rules of Docker 29 with its nftables backend, which Debian does not have. The base chain accepts by
- * its policy. Two maps lead packets to and from each bridge to chains that isolate it.
+ * Returns `nft -f` input that mimics the forward rules of Docker 29's nftables backend, which Debian doesn't
+ * ship. The base chain has an accept policy, and two verdict maps dispatch each bridge's inbound and outbound
+ * traffic to its isolation chains.
  */
 export function docker29Rules(bridges: readonly DockerBridge[]): string {
   const jumps = (way: string) =>

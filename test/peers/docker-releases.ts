@@ -3,15 +3,15 @@ import path from "node:path";
 import { debianFolder } from "./debian-suite.ts";
 import { findProgram } from "./programs.ts";
 
-/** A Docker Engine with its client and containerd, as a Debian release has them. */
+/** The Docker Engine, CLI and containerd shipped by one Debian release. */
 export interface DockerRelease {
   /** The name of the Debian release. */
   readonly suite: string;
-  /** Returns the folders with the programs, in the order of a PATH. Fetches them at the first call. */
+  /** Returns the binary directories in PATH order. Downloads the packages on first use. */
   folders(): readonly string[];
 }
 
-/** The runc of these releases needs a newer C library than Debian 12 has. Debian 12's runc works with them. */
+/** Omits the release's runc, which needs a newer libc. Debian 12's runc works in its place. */
 function unpacked(suite: string): DockerRelease {
   return {
     suite,
@@ -22,7 +22,7 @@ function unpacked(suite: string): DockerRelease {
   };
 }
 
-/** Docker 20.10, which the tests' set-up installs. */
+/** Docker 20.10, installed by the test setup. */
 export const oldestDocker: DockerRelease = {
   suite: "bookworm",
   folders: () =>
@@ -32,13 +32,13 @@ export const oldestDocker: DockerRelease = {
 /** Docker 26. */
 export const trixieDocker = unpacked("trixie");
 
-/** Debian's testing release moves on, so its version of Docker does too. */
+/** Tracks Debian testing, so the Docker version changes over time. */
 export const newestDocker = unpacked("forky");
 
-/** The Engines that weft is tested with, the oldest first. */
+/** The Docker releases that weft is tested against, oldest first. */
 export const dockerReleases: readonly DockerRelease[] = [oldestDocker, trixieDocker, newestDocker];
 
-/** Returns a PATH in which the release's programs come first. */
+/** Returns PATH with the release's binary directories prepended. */
 function pathWith(release: DockerRelease): string {
   return [...release.folders(), process.env.PATH].join(path.delimiter);
 }

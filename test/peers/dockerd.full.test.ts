@@ -8,8 +8,8 @@ import { cgroupsCalled } from "./cgroups.ts";
 import { Dockerd, withDockerd } from "./dockerd.ts";
 import { runProgram } from "./programs.ts";
 
-suite("Docker's daemon as a peer", { concurrency: false }, () => {
-  test("runs containers that reach each other by name, in the namespace that it was given", () =>
+suite("dockerd test harness", { concurrency: false }, () => {
+  test("runs in the given namespace, and its containers reach each other by name", () =>
     withNetns(1, async ([host]) => {
       await withDockerd(host.path, {}, async (dockerd) => {
         const { engine } = dockerd;
@@ -29,7 +29,7 @@ suite("Docker's daemon as a peer", { concurrency: false }, () => {
       });
     }));
 
-  test("takes the options of its configuration", () =>
+  test("applies daemon.json options", () =>
     withNetns(1, async ([host]) => {
       const config = { iptables: false, "userland-proxy": false, "storage-driver": "vfs" } as const;
       await withDockerd(host.path, config, async ({ engine }) => {
@@ -44,7 +44,7 @@ suite("Docker's daemon as a peer", { concurrency: false }, () => {
       });
     }));
 
-  test("publishes a port by proxies and rules", () =>
+  test("publishes a port with docker-proxy and a DNAT rule", () =>
     withNetns(1, async ([host]) => {
       host.exec("ip", "link", "set", "lo", "up");
       await withDockerd(host.path, {}, async ({ engine }) => {
@@ -56,11 +56,11 @@ suite("Docker's daemon as a peer", { concurrency: false }, () => {
         assert.match(host.exec("iptables", "-t", "nat", "-S"), /--dport 8080 -j DNAT/);
         assert.ok(processesOf(host).some((command) => command.includes("docker-proxy")));
         const fetch = () => runProgram(host.path, "busybox", ["wget", "-qO-", "http://127.0.0.1:8080/"]);
-        await until("the web server answers", async () => (await fetch().catch(() => "")) === "hello\n");
+        await until("the web server responds", async () => (await fetch().catch(() => "")) === "hello\n");
       });
     }));
 
-  test("leaves nothing when it is stopped while containers run", () =>
+  test("cleans up when stopped with containers still running", () =>
     withNetns(1, async ([host]) => {
       const before = machine();
       const dockerd = await Dockerd.start(host.path);
@@ -72,10 +72,10 @@ suite("Docker's daemon as a peer", { concurrency: false }, () => {
       await dockerd.stop();
       assert.deepEqual(machine(), before);
       assert.deepEqual(processesOf(host), []);
-      await until("its veth pairs are gone", () => !host.exec("ip", "-brief", "link").includes("veth"));
+      await until("the veth pairs are removed", () => !host.exec("ip", "-brief", "link").includes("veth"));
     }));
 
-  test("leaves nothing when it does not come up, and says why", () =>
+  test("cleans up and reports the cause when dockerd fails to start", () =>
     withNetns(1, async ([host]) => {
       const before = machine();
       await assert.rejects(
@@ -87,7 +87,7 @@ suite("Docker's daemon as a peer", { concurrency: false }, () => {
     }));
 });
 
-/** Where a daemon of this process could leave something: folders, control groups, mounts, and what it keeps under /etc and /opt. */
+/** Snapshots the host state that dockerd could leak into: directories, cgroups, mounts, /etc and /opt. */
 function machine() {
   const ours = `weft-dockerd-${process.pid}-`;
   const folders = readdirSync(tmpdir()).filter((name) => name.startsWith(ours));
@@ -99,12 +99,12 @@ function machine() {
     files: ["/etc/docker", "/opt/containerd", "/var/lib/docker"].map((path) =>
       existsSync(path) ? statSync(path).mtimeMs : "not there",
     ),
-    // The tests of plugins run meanwhile. They make and remove /run/docker/plugins and its parent.
+    // Concurrent plugin tests create and remove /run/docker/plugins and its parent.
     runFiles: namesIn("/run/docker").filter((name) => name !== "plugins"),
   };
 }
 
-/** Returns the names in a folder, and none if the folder is missing. */
+/** Lists a directory, treating a missing one as empty. */
 function namesIn(folder: string): readonly string[] {
   try {
     return readdirSync(folder);
@@ -114,7 +114,7 @@ function namesIn(folder: string): readonly string[] {
   }
 }
 
-/** The commands of the processes in a network namespace. */
+/** Returns the command lines of all processes in a network namespace. */
 function processesOf(host: TestNetns): string[] {
   const netns = statSync(host.path).ino;
   return readdirSync("/proc")
@@ -124,7 +124,7 @@ function processesOf(host: TestNetns): string[] {
         if (statSync(`/proc/${pid}/ns/net`).ino !== netns) return [];
         return [readFileSync(`/proc/${pid}/cmdline`, "utf8").replaceAll("\0", " ")];
       } catch {
-        return []; // gone meanwhile
+        return []; // already exited
       }
     });
 }

@@ -19,13 +19,13 @@ import { type Container, DockerEngine } from "./docker-engine.ts";
 import { type DockerRelease, newestDocker } from "./docker-releases.ts";
 import { findProgram, printed, spawnIn } from "./programs.ts";
 
-/** What a daemon is started with: the names of Docker's daemon.json. */
+/** A subset of Docker's daemon.json. */
 export interface DaemonConfig {
   readonly iptables?: boolean;
   readonly ip6tables?: boolean;
   readonly experimental?: boolean;
   readonly "userland-proxy"?: boolean;
-  /** What works is found by dockerd if not said: overlay2 here, vfs where the temporary folder allows no more. */
+  /** Auto-detected by default: overlay2 if the temporary directory supports it, otherwise vfs. */
   readonly "storage-driver"?: "overlay2" | "vfs";
   readonly bip?: string;
   readonly "default-address-pools"?: readonly { readonly base: string; readonly size: number }[];
@@ -33,19 +33,19 @@ export interface DaemonConfig {
   readonly debug?: boolean;
 }
 
-/** How long a daemon may take to listen, ms. */
+/** How long to wait for dockerd to start listening. */
 const startLimitMs = 180_000;
 const folderPrefix = "weft-dockerd-";
 const resolvConf = "nameserver 192.0.2.53\nsearch example.test\n";
 
 /**
- * Makes a machine of its own out of what `unshare` made, and becomes dockerd. Its first argument is the
- * folder of the daemon, its second the name of the control group for containers, its third the folders of the
- * release's programs. What dockerd would write
- * to the machine's own /etc and /opt (a key, folders of containerd) goes to a tmpfs, and so does /run, where
- * it would find the machine's own containerd and plugins. A sysfs mounted here shows the links of this
- * network namespace. Namespaces that are mounted outside would live as long as their copies here; some go
- * by themselves meanwhile.
+ * Script that sets up the namespaces created by `unshare` and then execs dockerd. Arguments: the daemon's
+ * directory, the parent cgroup for containers, and the release's binary directories.
+ *
+ * Writes to /etc and /opt (a key and containerd's directories) go to a tmpfs. /run is a tmpfs too, which
+ * hides the host's containerd and plugins. A fresh sysfs shows this network namespace's interfaces. Inherited
+ * namespace mounts are unmounted because they would keep those namespaces alive; some may disappear
+ * concurrently.
  */
 const setUp = `
 set -eu
@@ -68,8 +68,8 @@ exec dockerd --config-file "$1/daemon.json" --data-root "$1/data" --exec-root "$
 `;
 
 /**
- * Docker's daemon in a network namespace of a test, with mount and PID namespaces of its own: when the first
- * process of those ends, containerd, shims, proxies and containers end with it, and every mount is gone.
+ * Runs dockerd in a test's network namespace, with private mount and PID namespaces. When PID 1 exits,
+ * containerd, shims, proxies and containers die with it and all mounts are released.
  */
 export class Dockerd {
   readonly engine: DockerEngine;
@@ -92,7 +92,7 @@ export class Dockerd {
     this.engine = new DockerEngine(this.socketPath);
   }
 
-  /** Starts one in the network namespace at `netns`. Throws with its last words when it does not come up; then nothing is left. */
+  /** Starts dockerd in the namespace at `netns`. On failure, cleans up and throws with its last output. */
   static async start(netns: string, config: DaemonConfig = {}, release = newestDocker): Promise<Dockerd> {
     for (const program of ["dockerd", "containerd", "runc", "iptables"]) findProgram(program);
     removeLeftovers();
@@ -106,12 +106,11 @@ export class Dockerd {
     return dockerd;
   }
 
-  /** Where it listens. */
   get socketPath(): string {
     return join(this.#folder, "docker.sock");
   }
 
-  /** Imports the image that containers are made of. */
+  /** Imports the image that test containers use. */
   async importBusybox(): Promise<void> {
     const folder = join(this.#folder, "image");
     mkdirSync(folder);
@@ -119,7 +118,7 @@ export class Dockerd {
     rmSync(folder, { recursive: true });
   }
 
-  /** The process id of a running container, as this machine counts. */
+  /** Returns the host PID of a running container. */
   async pidOf(container: Container): Promise<number> {
     const { State } = await this.engine.inspect(container);
     const init = this.#init();
@@ -136,7 +135,7 @@ export class Dockerd {
     return `/proc/${await this.pidOf(container)}/ns/net`;
   }
 
-  /** Ends it with everything that it started. What it made in the network namespace (bridges, rules) stays there. */
+  /** Kills dockerd and everything it started. Its bridges and rules remain in the network namespace. */
   stop(): Promise<void> {
     this.#stopped ??= this.#stop();
     return this.#stopped;
@@ -146,17 +145,17 @@ export class Dockerd {
     this.engine.api.close();
     const init = this.#init();
     try {
-      // Its parent is to see it end: it waits until all in the PID namespace have ended.
+      // Prefer killing PID 1, so that its parent exits only after the PID namespace is empty.
       if (init === undefined) this.#child.kill("SIGKILL");
       else process.kill(init, "SIGKILL");
     } catch {
-      // It has ended by itself just now.
+      // The process has already exited.
     }
     await this.#closed;
     await remove(this.#folder);
   }
 
-  /** The first process of the PID namespace; undefined once it has ended. */
+  /** Returns the host PID of the namespace's init process, or undefined if it has exited. */
   #init(): number | undefined {
     const { pid, exitCode, signalCode } = this.#child;
     if (exitCode !== null || signalCode !== null) return undefined;
@@ -169,7 +168,7 @@ export class Dockerd {
   }
 }
 
-/** Runs `work` with a daemon that is stopped afterwards, also when it throws. */
+/** Runs `work` with a daemon and stops the daemon afterward, even if `work` throws. */
 export async function withDockerd<T>(
   netns: string,
   config: DaemonConfig,
@@ -185,7 +184,7 @@ export async function withDockerd<T>(
   }
 }
 
-/** All of it dies with this process, however that ends: each hears of its parent's end from the kernel. */
+/** Parent-death signals kill the whole process tree, no matter how this process exits. */
 function spawnDaemon(netns: string, folder: string, release: DockerRelease): ChildProcess {
   const namespaces = ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
   const args = ["--pdeathsig", "KILL", findProgram("unshare"), ...namespaces, "sh", "-c", setUp, "dockerd"];
@@ -194,14 +193,14 @@ function spawnDaemon(netns: string, folder: string, release: DockerRelease): Chi
   });
 }
 
-/** Whether it is a process with that number in the PID namespace one below ours, and those mounts. */
+/** Whether process `name` has PID `inner` in a child PID namespace, and mount namespace `mounts`. */
 function isProcess(name: string, inner: number, mounts: string): boolean {
   if (!/^\d+$/.test(name)) return false;
   try {
     const [, numbers = ""] = /^NSpid:\s+(.*)$/m.exec(readFileSync(`/proc/${name}/status`, "utf8")) ?? [];
     return numbers.split("\t")[1] === String(inner) && readlinkSync(`/proc/${name}/ns/mnt`) === mounts;
   } catch {
-    return false; // it has ended meanwhile
+    return false; // already exited
   }
 }
 
@@ -210,7 +209,7 @@ async function remove(folder: string): Promise<void> {
   rmSync(folder, { recursive: true, force: true });
 }
 
-/** What daemons left whose test process was killed. */
+/** Cleans up after daemons whose test process was killed. */
 function removeLeftovers(): void {
   const parent = realpathSync(tmpdir());
   for (const name of readdirSync(parent)) {
@@ -221,7 +220,7 @@ function removeLeftovers(): void {
       for (const group of cgroupsCalled(name)) removeCgroup(group);
       rmSync(join(parent, name), { recursive: true, force: true });
     } catch {
-      // Its processes are just ending, or another test process was faster.
+      // The processes are still exiting, or another test process cleaned up first.
     }
   }
 }

@@ -1,20 +1,20 @@
 import type { Allowed } from "./ufw.ts";
 
-/** The links in the zone `public`; all others fall to the default zone, which is `public` too. */
+/** The interfaces assigned to the `public` zone. Others use the default zone, which is also `public`. */
 export interface Zones extends Allowed {
   readonly uplinks: readonly string[];
-  /** The major version whose forward chains are imitated. 1 if not said. */
+  /** The firewalld major version whose forward chains to mimic. Defaults to 1. */
   readonly version?: 1 | 2;
 }
 
 const rejected = "reject with icmpx admin-prohibited";
-/** What a zone asks in turn. */
+/** A zone's subchains, in evaluation order. */
 const stages = ["pre", "log", "deny", "allow", "post"] as const;
 
 /**
- * For nft -f: the table as firewalld's nftables backend lays it out: base chains 10 after the usual
- * priorities, which accept what is established or rewritten, pass the rest to the zone of the link that it
- * came by, and reject what is left.
+ * Returns `nft -f` input that mimics firewalld's nftables backend. The base chains run at the standard
+ * priorities plus 10. They accept established and DNATed traffic, dispatch other packets to the ingress
+ * interface's zone, and reject the rest.
  */
 export function firewalldRules({ uplinks, tcpPorts = [22], version = 1 }: Zones): string {
   return `table inet firewalld {
@@ -31,7 +31,7 @@ function base(name: string, type: string, hook: string, priority: string, rules:
   return chain(name, [`type ${type} hook ${hook} priority ${priority}; policy accept;`, ...rules]);
 }
 
-/** Sends what came by a link to the chain of its zone, and the rest to the default zone's. */
+/** Dispatches packets to their interface's zone chain, falling back to the default zone. */
 function dispatch(name: string, match: "iifname" | "oifname", uplinks: readonly string[], to: string) {
   return chain(name, [...uplinks.map((link) => `${match} "${link}" goto ${to}`), `goto ${to}`]);
 }
@@ -65,7 +65,7 @@ function input(uplinks: readonly string[]): readonly string[] {
   ];
 }
 
-/** Version 2 asks the policies and the zone for each pair of links, and then rejects what is left of the pair's packets. */
+/** firewalld 2 evaluates policies and the zone per interface pair, then rejects unmatched packets. */
 function pairs(uplinks: readonly string[]): readonly string[] {
   const links = (match: string) => [...uplinks.map((link) => `${match} "${link}" `), ""];
   const conditions = links("iifname").flatMap((from) => links("oifname").map((to) => from + to));
@@ -104,7 +104,7 @@ function output(): readonly string[] {
   ];
 }
 
-/** The zone `public`: it lets in what is allowed and lets its uplinks' neighbours through to each other. */
+/** The `public` zone: accepts the allowed ports and permits forwarding between its uplinks. */
 function zone(uplinks: readonly string[], tcpPorts: readonly number[], version: 1 | 2): readonly string[] {
   const allowed: Readonly<Record<string, readonly string[]>> = {
     filter_IN_public: [

@@ -17,7 +17,7 @@ const families = [
   { host: "2001:db8:1::1", far: "2001:db8:2::2" },
 ] as const;
 
-/** A host that forwards between two neighbours, each of whom can be reached by the other. */
+/** Runs `work` with a host that routes between two mutually reachable neighbors. */
 async function withNeighbours(work: (neighbours: Neighbours) => Promise<void>): Promise<void> {
   await withNetns(["host", "near", "far"], async ({ host, near, far }) => {
     for (const one of [host, near, far]) one.exec("ip", "link", "set", "lo", "up");
@@ -60,8 +60,8 @@ function startAgent(where: TestNetns): Promise<Agent> {
   return Agent.start(agentProcessOf(where.start(program, args, { stdio: ["pipe", "pipe", "inherit"] })));
 }
 
-suite("rules as ufw sets them", () => {
-  test("forward nothing but pings, and let in what is allowed", () =>
+suite("simulated ufw rules", () => {
+  test("forward only pings and accept only allowed inbound traffic", () =>
     withNeighbours(async ({ host, near }) => {
       await loadUfw(host.path);
       for (const family of families) {
@@ -79,8 +79,8 @@ suite("rules as ufw sets them", () => {
     }));
 });
 
-suite("rules as firewalld sets them", () => {
-  test("reject what is forwarded but from uplink to uplink, and let in what is allowed", () =>
+suite("simulated firewalld rules", () => {
+  test("forward only to uplinks and accept only allowed inbound traffic", () =>
     withNeighbours(async ({ host, near, far }) => {
       await loadFirewalld(host.path, { uplinks: ["up0"], tcpPorts: [22, agentPort] });
       for (const family of families) {
@@ -90,14 +90,14 @@ suite("rules as firewalld sets them", () => {
         assert.notEqual(await near.unreached(family.host, "udp"), undefined);
         await near.reach(family.host, "icmp");
       }
-      // Towards an uplink of the same zone it lets pass.
+      // Forwarding to an uplink in the same zone is allowed.
       await far.reach("192.0.2.2", "tcp");
       await far.reach("2001:db8:1::2", "tcp");
     }));
 });
 
-suite("the rules of others", () => {
-  test("are listed in order, without counters, without weft's table and with one line for one change", () =>
+suite("third-party firewall rule diff", () => {
+  test("reports one line per change and ignores counters and weft's table", () =>
     withNetns(1, async ([host]) => {
       assert.deepEqual(await foreignRules(host.path), []);
       await loadUfw(host.path);
@@ -138,7 +138,7 @@ suite("the rules of others", () => {
       ]);
     }));
 
-  test("that changed place are told as gone and come", () => {
+  test("reports a moved rule as removed and added", () => {
     assert.deepEqual(changedRules(["a", "b", "c"], ["b", "c", "a"]), ["- a", "+ a"]);
     assert.deepEqual(changedRules(["a", "a", "b"], ["a", "b", "b"]), ["- a", "+ b"]);
     assert.deepEqual(changedRules([], ["a"]), ["+ a"]);

@@ -2,26 +2,26 @@ import { firewalldRules, type Zones } from "./firewalld.ts";
 import { runProgram } from "./programs.ts";
 import { type UfwSettings, ufw6Rules, ufwRules } from "./ufw.ts";
 
-/** Loads what ufw would, for both families, into the network namespace at `netns`. */
+/** Loads ufw-style IPv4 and IPv6 rules into the network namespace at `netns`. */
 export async function loadUfw(netns: string, settings: UfwSettings = {}): Promise<void> {
   await runProgram(netns, "iptables-restore", [], { input: ufwRules(settings) });
   await runProgram(netns, "ip6tables-restore", [], { input: ufw6Rules(settings) });
 }
 
-/** Loads what firewalld would by its nftables backend. */
+/** Loads rules that mimic firewalld's nftables backend. */
 export async function loadFirewalld(netns: string, zones: Zones): Promise<void> {
   await runProgram(netns, "nft", ["-f", "-"], { input: firewalldRules(zones) });
 }
 
-/** The rules of a namespace that are not weft's, a line each, without counters. */
+/** A namespace's third-party firewall rules, one per line, without counters. */
 export type ForeignRules = readonly string[];
 
-/** The five tables that iptables keeps; with its nftables backend, nft lists them too. */
+/** Matches the five iptables tables, which nft also lists when iptables uses the nftables backend. */
 const iptablesTables = /^table ip6? (filter|nat|mangle|raw|security) /;
-/** Weft's table, which the bridge driver makes in the host's namespace. */
+/** Matches the table that weft's bridge driver creates in the host namespace. */
 const weftTable = /^table \w+ weft /;
 
-/** What everybody but weft has in a namespace: iptables' tables as iptables shows them, all others as nft does. */
+/** Lists a namespace's third-party rules, using iptables-save for iptables tables and nft for the rest. */
 export async function foreignRules(netns: string): Promise<ForeignRules> {
   const [ipv4, ipv6, nft] = await Promise.all([
     runProgram(netns, "iptables-save", []),
@@ -31,7 +31,7 @@ export async function foreignRules(netns: string): Promise<ForeignRules> {
   return [...savedRules("ip", ipv4), ...savedRules("ip6", ipv6), ...nftRules(nft)];
 }
 
-/** Comments tell when and by what it was printed, but also that iptables cannot read a table any more. */
+/** Parses iptables-save output. Drops comments, except warnings about an incompatible table. */
 function savedRules(family: string, saved: string): readonly string[] {
   const lines = saved
     .split("\n")
@@ -44,7 +44,7 @@ function savedRules(family: string, saved: string): readonly string[] {
   });
 }
 
-/** With each line's table and chain before it, for many lines are alike. */
+/** Prefixes each line with its table and chain, since many rules are otherwise identical. */
 function nftRules(listed: string): readonly string[] {
   const tables = listed.split(/^(?=table )/m).filter((table) => table.startsWith("table "));
   return tables
@@ -61,7 +61,7 @@ function nftRules(listed: string): readonly string[] {
     });
 }
 
-/** What has changed between two lists, in their order: `+ ` before a line that came, `- ` before one that went. */
+/** Diffs two rule lists in order, prefixing added lines with `+ ` and removed lines with `- `. */
 export function changedRules(before: ForeignRules, after: ForeignRules): readonly string[] {
   const common = commonLengths(before, after);
   const changes: string[] = [];
@@ -80,7 +80,7 @@ export function changedRules(before: ForeignRules, after: ForeignRules): readonl
   return changes;
 }
 
-/** For every pair of places, how many lines the two lists have in common from there on, in order. */
+/** Computes the longest common subsequence length for every pair of suffixes. */
 function commonLengths(before: ForeignRules, after: ForeignRules): readonly (readonly number[])[] {
   const lengths = Array.from({ length: before.length + 1 }, () =>
     new Array<number>(after.length + 1).fill(0),

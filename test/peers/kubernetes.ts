@@ -3,19 +3,22 @@ import path from "node:path";
 import { repositoryFolder } from "../fixture-file.ts";
 import { condaFolder } from "./conda.ts";
 
-// Shell scripts that make a Kubernetes cluster of a lab's nodes. The API server lets everybody do everything.
+// Shell scripts that turn lab nodes into a Kubernetes cluster, with authorization disabled.
 
-/** A folder with Kubernetes' programs and etcd. */
+/** Returns the directory that contains the Kubernetes and etcd binaries. */
 const programs = () =>
   path.join(
     condaFolder("kubernetes-node=1.34", "kubernetes-server=1.34", "kubernetes-client=1.34", "etcd"),
     "bin",
   );
 
-/** Returns the command `kubectl`. */
+/** Returns the base `kubectl` command line. */
 export const kubectl = () => [path.join(programs(), "kubectl"), "--kubeconfig", "/var/lib/kubeconfig"];
 
-/** Starts containerd with the network `pods`, as docs/guides/kubernetes.md says. Its image localhost/box:1 has busybox. */
+/**
+ * Starts containerd with the `pods` network, following docs/guides/kubernetes.md, and imports a busybox image
+ * as localhost/box:1.
+ */
 export const startContainerd = `
 mkdir -p /etc/cni/net.d /etc/containerd /var/lib/image
 cp '${path.join(repositoryFolder(), "scripts/package/weft-cni")}' /usr/lib/cni/
@@ -52,7 +55,7 @@ until ctr version; do sleep 0.1; done > /dev/null 2>&1
 for namespace in default k8s.io; do ctr --namespace $namespace images import --snapshotter native image.tar; done
 `;
 
-/** Starts the API server at `address`, and the controllers that find the pods of a service. */
+/** Starts the API server at `address`, and the controller manager to populate service endpoints. */
 export function startControlPlane(address: string): string {
   const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   return `

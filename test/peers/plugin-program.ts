@@ -1,6 +1,6 @@
-// A plugin for Docker: a network driver with a bridge for each network and a veth pair for each endpoint, and an IPAM
-// driver. It runs in the network namespace of a test: node plugin-program.js SOCKET FOLDER [forgets]. The folder has what it keeps
-// (state.json), a line for each call (calls), and what it is to do wrong next (misdeed.json).
+// A Docker plugin with an IPAM driver and a network driver (one bridge per network, one veth pair per
+// endpoint). It runs in a test's network namespace: node plugin-program.js SOCKET DIR [forgets]. DIR holds
+// its state (state.json), a call log (calls) and the next fault to inject (misdeed.json).
 import { spawnSync } from "node:child_process";
 import { appendFileSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -18,7 +18,7 @@ const state: PluginState = existsSync(files.state)
   ? JSON.parse(readFileSync(files.state, "utf8"))
   : { networks: {}, endpoints: {}, joined: {}, external: {}, pools: {} };
 
-/** Whether the IPAM driver has to be told of its pools again when it starts. */
+/** Whether the IPAM driver loses its pools on restart and needs the requests replayed. */
 const forgets = memory === "forgets";
 if (forgets) for (const pool of Object.keys(state.pools)) delete state.pools[pool];
 
@@ -27,7 +27,7 @@ function ip(...args: readonly string[]): void {
   if (status !== 0) throw new Error(`ip ${args.join(" ")}: ${stderr.trim()}`);
 }
 
-/** A message of Docker's protocol, with the members that its method has. */
+/** A plugin protocol request. Each method uses a subset of the fields. */
 interface Message {
   readonly NetworkID: string;
   readonly EndpointID: string;
@@ -84,7 +84,7 @@ const methods: Record<string, (message: Message) => object> = {
     return { InterfaceName: { SrcName: link, DstPrefix: "plug" }, Gateway: gateway, StaticRoutes: routes };
   },
   "NetworkDriver.Leave": ({ EndpointID }) => {
-    if (state.joined[EndpointID] !== undefined) ip("link", "delete", linkOf(EndpointID)); // weft has to give it back first
+    if (state.joined[EndpointID] !== undefined) ip("link", "delete", linkOf(EndpointID)); // weft must move it back first
     delete state.joined[EndpointID];
     return {};
   },
@@ -129,10 +129,10 @@ const methods: Record<string, (message: Message) => object> = {
 
 function save(): void {
   writeFileSync(`${files.state}.new`, JSON.stringify(state));
-  renameSync(`${files.state}.new`, files.state); // so that the test never reads half of it
+  renameSync(`${files.state}.new`, files.state); // so tests never read a partial file
 }
 
-/** Returns what the plugin is to do wrong in this call. It does so once. */
+/** Returns and clears the fault to inject for this method, if there is one. */
 function misdeedAt(method: string): Misdeed | undefined {
   if (!existsSync(files.misdeed)) return undefined;
   const misdeed = JSON.parse(readFileSync(files.misdeed, "utf8")) as Misdeed;

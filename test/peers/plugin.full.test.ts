@@ -9,13 +9,13 @@ import { oldestDocker } from "./docker-releases.ts";
 import { withDockerd } from "./dockerd.ts";
 import { TestPlugin } from "./plugin.ts";
 
-/** Tells Docker's daemon, which has a mount namespace of its own, where the plugin listens. */
+/** Registers the plugin by writing a spec file inside dockerd's mount namespace. */
 function announce({ name, socketPath }: TestPlugin, dockerSocket: string): void {
   const commandLine = (pid: string) => {
     try {
       return readFileSync(`/proc/${pid}/cmdline`, "utf8");
     } catch {
-      return ""; // no process, or one that has ended
+      return ""; // not a process, or already exited
     }
   };
   const isDaemon = (line: string) => line.startsWith("dockerd\0") && line.includes(dirname(dockerSocket));
@@ -26,8 +26,8 @@ function announce({ name, socketPath }: TestPlugin, dockerSocket: string): void 
 }
 
 /**
- * Returns the calls that the plugin got, sorted by method. Ids, MAC addresses and paths are replaced by their member's name,
- * as no two runs have the same.
+ * Returns the calls that the plugin received, sorted by method. IDs, MAC addresses and paths vary between
+ * runs, so they are replaced with their field names.
  */
 function callsOf(plugin: TestPlugin): readonly string[] {
   const own = new Set([
@@ -45,11 +45,11 @@ function callsOf(plugin: TestPlugin): readonly string[] {
     .sort();
 }
 
-test("Docker and weft send a plugin the same messages", async () => {
+test("weft sends a plugin the same requests as Docker does", async () => {
   let docker: readonly string[] = [];
   let weft: readonly string[] = [];
   await withNetns(1, ([host]) =>
-    // weft's client of plugins sends the messages of Docker 20.10. Later versions add some options.
+    // weft's plugin client matches Docker 20.10. Later versions add some options.
     withDockerd(
       host.path,
       {},
@@ -88,8 +88,8 @@ test("Docker and weft send a plugin the same messages", async () => {
       await plugin.discard();
     }
   });
-  // weft asks for no details that it does not show. It says whether there is IPv4, as newer versions of Docker do, and gives
-  // the network's IPAM options with each request.
+  // Known differences: weft doesn't request endpoint details that it doesn't display, sends enable_ipv4 like
+  // newer Docker versions, and passes the network's IPAM options with every request.
   const expected = docker.filter((call) => !/^Plugin|EndpointOperInfo/.test(call));
   const more = /"com\.docker\.network\.enable_ipv4":true,|(?<=RequestAddress.*)"c":"d",/g;
   const sent = weft.filter((call) => !call.startsWith("Plugin")).map((call) => call.replace(more, ""));

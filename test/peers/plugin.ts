@@ -16,33 +16,33 @@ import { fileURLToPath } from "node:url";
 import { until } from "../e2e/until.ts";
 import { type RunningProgram, startServer } from "./programs.ts";
 
-/** What the plugin does wrong, once. By default, it does so after it has done its work. */
+/** A one-time fault to inject into the plugin. By default it fires after the call has taken effect. */
 export interface Misdeed {
-  /** Such as `NetworkDriver.Join`. */
+  /** The method to fail, such as `NetworkDriver.Join`. */
   readonly method: string;
-  /** True if it does not even do its work. */
+  /** If set, the plugin also skips the operation itself. */
   readonly idle?: true;
-  /** What it does instead of answering. */
+  /** Hang or exit instead of responding. */
   readonly how?: "hangs" | "dies";
-  /** What it answers instead. */
+  /** A raw body to send instead of the real response. */
   readonly text?: string;
-  /** Members that replace those of the right answer. */
+  /** Fields to override in the real response. */
   readonly answer?: Readonly<Record<string, unknown>>;
 }
 
-/** What exists by the plugin's own account. */
+/** The resources that the plugin is tracking. */
 export interface PluginState {
   readonly networks: Record<string, { readonly gateway: string; readonly options: Record<string, string> }>;
   readonly endpoints: Record<string, true>;
-  /** The endpoints that are in a sandbox. */
+  /** Endpoints that have joined a sandbox. */
   readonly joined: Record<string, true>;
-  /** The endpoints that are a sandbox's way out. */
+  /** Endpoints that provide external connectivity. */
   readonly external: Record<string, true>;
-  /** The taken addresses of each pool. */
+  /** Allocated addresses, by pool. */
   readonly pools: Record<string, string[]>;
 }
 
-/** A call that the plugin got. */
+/** A request that the plugin received. */
 export interface PluginCall {
   readonly method: string;
   readonly message: Readonly<Record<string, unknown>>;
@@ -51,34 +51,33 @@ export interface PluginCall {
 const socketFolder = "/run/docker/plugins";
 let made = 0;
 
-/** A plugin for Docker in a process of its own (plugin-program.ts), in Docker's folder for plugins. */
+/** Runs plugin-program.ts as a child process and registers it in Docker's plugin directory. */
 export class TestPlugin {
   readonly name = `weft-test-${process.pid}-${made++}`;
   readonly #folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-plugin-"));
   readonly #netns: string;
   #program: RunningProgram | undefined;
 
-  /** `netns` is the path of the network namespace in which it makes its links. */
+  /** `netns` is the path of the network namespace in which the plugin creates interfaces. */
   constructor(netns: string) {
     this.#netns = netns;
   }
 
-  /** Where it listens. */
   get socketPath(): string {
     return join(this.#folder, "plugin.sock");
   }
 
-  /** The link to its socket in Docker's folder. */
+  /** The symlink to the socket in Docker's plugin directory. */
   get #link(): string {
     return join(socketFolder, `${this.name}.sock`);
   }
 
   /**
-   * Starts the process. Resolves when it listens. With `forgets`, it no longer knows its pools, and says that weft has to
-   * request them again.
+   * Starts the plugin and waits until it is listening. With "forgets", it drops its pools and asks weft to
+   * replay the requests.
    */
   async start(memory: "remembers" | "forgets" = "remembers"): Promise<void> {
-    rmSync(this.socketPath, { force: true }); // of a process that was killed
+    rmSync(this.socketPath, { force: true }); // left by a killed process
     mkdirSync(socketFolder, { recursive: true });
     if (lstatSync(this.#link, { throwIfNoEntry: false }) === undefined)
       symlinkSync(this.socketPath, this.#link);
@@ -87,18 +86,18 @@ export class TestPlugin {
     this.#program = await startServer(this.#netns, process.execPath, args, "ready");
   }
 
-  /** Kills the process. Its state and its socket stay. */
+  /** Kills the process, leaving its state and socket in place. */
   async kill(): Promise<void> {
     await this.#program?.stop();
     this.#program = undefined;
   }
 
-  /** Lets the plugin do something wrong in its next call of the method. */
+  /** Injects a fault into the next call of the given method. */
   misbehave(misdeed: Misdeed): void {
     writeFileSync(join(this.#folder, "misdeed.json"), JSON.stringify(misdeed));
   }
 
-  /** Whether it has still to do something wrong. */
+  /** Whether an injected fault has yet to fire. */
   get isTempted(): boolean {
     return existsSync(join(this.#folder, "misdeed.json"));
   }
@@ -108,7 +107,7 @@ export class TestPlugin {
     return JSON.parse(text) as PluginState; // plugin-program.ts wrote it
   }
 
-  /** Waits until the plugin has removed everything that it made. */
+  /** Waits until the plugin has released all its resources. */
   async untilEmpty(): Promise<void> {
     const text = () => JSON.stringify(this.state);
     const nothing = {
@@ -118,10 +117,10 @@ export class TestPlugin {
       external: {},
       pools: {},
     } satisfies PluginState;
-    await until("the plugin has nothing left", () => text() === JSON.stringify(nothing), text);
+    await until("the plugin has released all resources", () => text() === JSON.stringify(nothing), text);
   }
 
-  /** Returns the calls since the last time. */
+  /** Returns and clears the call log. */
   calls(): readonly PluginCall[] {
     const file = join(this.#folder, "calls");
     const text = existsSync(file) ? readFileSync(file, "utf8") : "";
@@ -129,7 +128,7 @@ export class TestPlugin {
     return text
       .split("\n")
       .filter((line) => line !== "")
-      .map((line) => JSON.parse(line) as PluginCall); // the same
+      .map((line) => JSON.parse(line) as PluginCall); // our JSON
   }
 
   /** Kills the process and removes all its files. */
@@ -141,7 +140,7 @@ export class TestPlugin {
       try {
         rmdirSync(folder);
       } catch {
-        return; // other plugins are there, or another test has been faster
+        return; // still in use, or already removed by another test
       }
     }
   }

@@ -3,13 +3,13 @@ import { suite, test } from "node:test";
 import { withNetns } from "../netns-fixture.ts";
 import { findProgram, ownNetns, runProgram, startServer } from "./programs.ts";
 
-suite("programs that tests compare with", () => {
-  test("are found by name, and one that is missing is named with its package", () => {
+suite("external tool helpers", () => {
+  test("finds a binary by name and reports a missing one", () => {
     assert.match(findProgram("nft"), /\/nft$/);
     assert.throws(() => findProgram("no-such-program"), { message: "no-such-program is not installed" });
   });
 
-  test("run in a namespace, read what they are given, and tell what they complained of", () =>
+  test("runs a command in a namespace, passes stdin, and reports stderr on failure", () =>
     withNetns(1, async ([host]) => {
       host.exec("ip", "link", "add", "mark0", "type", "bridge");
       assert.match(await runProgram(host.path, "ip", ["-brief", "link"]), /mark0/);
@@ -19,12 +19,12 @@ suite("programs that tests compare with", () => {
       });
     }));
 
-  test("are killed when they take too long", () =>
+  test("kills a command that times out", () =>
     assert.rejects(runProgram(ownNetns, "sleep", ["1000"], { limitMs: 10 }), {
       message: "sleep 1000: killed, perhaps after 10 ms: ",
     }));
 
-  test("that serve are waited for, and tell why they ended before", () =>
+  test("waits for a server to be ready and reports an early exit", () =>
     withNetns(1, async ([host]) => {
       host.exec("ip", "link", "set", "lo", "up");
       const server = await startServer(host.path, "iperf3", ["--server", "--forceflush"], "Server listening");

@@ -6,15 +6,15 @@ import { text } from "node:stream/consumers";
 import { inNetnsAt } from "../../src/kernel/netns.ts";
 import { repositoryFolder } from "../fixture-file.ts";
 
-/** Where Debian keeps programs that are not for everybody's PATH. */
+/** Debian binary directories that are not on a regular user's PATH. */
 const moreFolders = ["/usr/sbin", "/sbin", "/usr/lib/podman", "/usr/lib/cni"];
 
-/** PATH with those folders: programs that start programs themselves get it. */
+/** The extended PATH, also passed to child processes so that they can find other tools. */
 export const programFolders = [...(process.env.PATH ?? "").split(path.delimiter), ...moreFolders].join(
   path.delimiter,
 );
 
-/** The file of a program, by its name or path. Throws with the Debian package that has it when it is not there. */
+/** Resolves a binary name to its path. If it is missing, the error suggests a Debian package. */
 export function findProgram(name: string): string {
   if (path.isAbsolute(name)) return name;
   const found = programFolders
@@ -38,28 +38,27 @@ function isProgram(file: string): boolean {
   }
 }
 
-/** Tests and benches name what they need in one table, which scripts/install-test-tools.mjs installs. */
+/** Looks up a binary in the package list that scripts/install-test-tools.mjs installs from. */
 function debianPackage(program: string): string | undefined {
   const sets = JSON.parse(
     readFileSync(path.join(repositoryFolder(), "test/debian-packages.json"), "utf8"),
-  ) as Record<string, Record<string, string>>; // a file of ours, read by two programs
+  ) as Record<string, Record<string, string>>; // a checked-in file with a known shape
   return Object.values(sets).find((set) => program in set)?.[program];
 }
 
-/** Where programs run that have nothing to do with networks. */
+/** The current network namespace, for commands that don't need a specific one. */
 export const ownNetns = "/proc/self/ns/net";
 
-/** How a program is run. */
 export interface RunOptions {
-  /** How long it may take, ms; it is killed then. 30 seconds if not said. */
+  /** The process is killed after this many milliseconds. Defaults to 30 seconds. */
   readonly limitMs?: number;
-  /** What it reads. Nothing if not said. */
+  /** Data to write to stdin. Empty by default. */
   readonly input?: string;
 }
 
 /**
- * Runs a program in the network namespace at `netns` (a bind mount, `/proc/PID/ns/net`) and gives what it
- * printed. Other work goes on meanwhile. Throws with what it complained of when it fails or takes too long.
+ * Runs a command asynchronously in the network namespace at `netns` (a bind mount or `/proc/PID/ns/net`) and
+ * returns its stdout. Throws with its output if it fails or times out.
  */
 export async function runProgram(
   netns: string,
@@ -74,19 +73,19 @@ export async function runProgram(
   });
   const { stdin, stdout, stderr } = child;
   if (stdin === null || stdout === null || stderr === null) throw new Error("no pipes to a program");
-  stdin.on("error", () => {}); // a program that ends before it has read all says why itself
+  stdin.on("error", () => {}); // an early exit is reported through the exit code
   stdin.end(input);
   const [printed, complaint, [code, signal]] = await Promise.all([
     text(stdout),
     text(stderr),
-    once(child, "close") as Promise<[number | null, NodeJS.Signals | null]>, // what "close" tells
+    once(child, "close") as Promise<[number | null, NodeJS.Signals | null]>, // exit code, signal
   ]);
   if (code === 0) return printed;
   const how = signal === "SIGKILL" ? `killed, perhaps after ${limitMs} ms` : String(signal ?? code);
   throw new Error(`${[name, ...args].join(" ")}: ${how}: ${(complaint + printed).trim()}`);
 }
 
-/** Starts a program in the network namespace at `netns`. Throws at once when it is not installed. */
+/** Spawns a process in the namespace at `netns`. Throws synchronously if the binary is missing. */
 export function spawnIn(
   netns: string,
   name: string,
@@ -98,16 +97,16 @@ export function spawnIn(
   return inNetnsAt(netns, () => spawn(file, args, { ...options, env }));
 }
 
-/** A server that runs beside a test. */
+/** A server running in the background during a test. */
 export interface RunningProgram {
   readonly pid: number;
-  /** Kills it and waits for its end. */
+  /** Kills the process and waits for it to exit. */
   stop(): Promise<void>;
 }
 
 /**
- * Starts a server in a namespace and waits until it prints `ready`. Throws with all that it printed when it
- * ends before that, or after `limitMs`.
+ * Starts a server in a namespace and waits until it prints `ready`. Throws with its output if it exits first
+ * or `limitMs` elapses.
  */
 export async function startServer(
   netns: string,
@@ -125,16 +124,16 @@ export async function startServer(
   try {
     await printed(child, ready, limitMs);
   } catch (error) {
-    await stop().catch(() => {}); // a program that did not even start
+    await stop().catch(() => {}); // the spawn may have failed
     throw new Error(`${[name, ...args].join(" ")}: ${error instanceof Error ? error.message : error}`);
   }
   return { pid: child.pid ?? 0, stop };
 }
 
-/** How much of what a server prints is kept to be shown, in characters. */
+/** How many trailing characters of server output to keep for error messages. */
 const keptLength = 4000;
 
-/** Resolves when the program has printed `words`; goes on reading so that it never waits for us. */
+/** Resolves once the process prints `words`. Keeps draining its output so that it never blocks. */
 export function printed(child: ChildProcess, words: string, limitMs: number): Promise<void> {
   return new Promise((resolve, reject) => {
     let seen = "";

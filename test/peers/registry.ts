@@ -5,12 +5,12 @@ import { join } from "node:path";
 import { archiveOf, type HandMadeImage } from "../images/hand-made-image.ts";
 import { type RunningProgram, runProgram, startServer } from "./programs.ts";
 
-/** The one login of a {@link TestRegistry}. */
+/** The only credentials that {@link TestRegistry} accepts. */
 export const registryLogin = { user: "ann", password: "secret" } as const;
-/** The same in the form of htpasswd(1), with bcrypt at its lowest cost. */
+/** The credentials in htpasswd(1) format, hashed with bcrypt at minimum cost. */
 const passwords = "ann:$2b$04$PDT8e3sK9takDLUO02avu.o9j6sk0hf91tek4OYRrdCpDS3CyAn2e\n";
 
-/** Writes `NAME.crt` and `NAME.key` for a server at an address. The certificate is its own CA. */
+/** Writes a self-signed server certificate for `address` to `NAME.crt` and its key to `NAME.key`. */
 export function makeCertificate(folder: string, name: string, address: string): void {
   const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-keyout", `${name}.key`];
   const names = ["-subj", `/CN=${name}`, "-addext", `subjectAltName=IP:${address}`];
@@ -20,10 +20,10 @@ export function makeCertificate(folder: string, name: string, address: string): 
   });
 }
 
-/** Debian's docker-registry, with TLS and a login. */
+/** Runs Debian's docker-registry with TLS and basic authentication. */
 export class TestRegistry {
   readonly folder = mkdtempSync(join(tmpdir(), "weft-registry-"));
-  /** Its address with its port. */
+  /** The registry's address, as host:port. */
   readonly host: string;
   readonly #netns: string;
   #server: RunningProgram | undefined;
@@ -53,14 +53,14 @@ export class TestRegistry {
     );
   }
 
-  /** Lets skopeo, Docker and Podman trust the registry, on the host whose `/` is at `root`. */
+  /** Installs the registry's CA for skopeo, Docker and Podman on the host whose `/` is at `root`. */
   trustOn(root: string): void {
     const folder = join(root, "etc/docker/certs.d", this.host);
     mkdirSync(folder, { recursive: true });
     writeFileSync(join(folder, "ca.crt"), readFileSync(join(this.folder, "registry.crt")));
   }
 
-  /** Pushes an image under a name such as `app:1`. Returns its whole name. */
+  /** Pushes an image under a name such as `app:1` and returns its full reference. */
   async push(name: string, image: HandMadeImage): Promise<string> {
     const archive = join(this.folder, "image.tar");
     writeFileSync(archive, archiveOf(image));

@@ -7,15 +7,15 @@ import type { TestNetns } from "../netns-fixture.ts";
 import { removeCgroupsCalled } from "./cgroups.ts";
 import { debianSystem, debianSystemWithPrograms } from "./debian-system.ts";
 
-/** A new Debian whose systemd has booted in namespaces, and whose sshd answers. */
+/** A fresh Debian system booted in namespaces, with systemd and sshd running. */
 export interface SystemdHost {
-  /** Runs a shell command as root, without ssh. Returns its output. Throws if it fails. */
+  /** Runs a shell command as root, bypassing SSH, and returns its output. Throws if it fails. */
   run(command: string): string;
-  /** Kills all its processes. */
+  /** Kills every process on the host. */
   close(): Promise<void>;
 }
 
-/** These units would change the kernel, which the host shares with this machine. */
+/** These units would modify the kernel, which the simulated host shares with the real machine. */
 const maskedUnits = [
   "systemd-sysctl.service",
   "systemd-binfmt.service",
@@ -27,9 +27,9 @@ const maskedUnits = [
 ];
 
 /**
- * Boots a host called as its namespace is. Its changes are in memory, on a mount of its own over the new `folder`. Root, `admin` (who may
- * use sudo) and `guest` (who may not) log in by `publicKey`. With `packageRoot`, the host has weft's files from there, and the programs that
- * weft needs.
+ * Boots a host named after its namespace. Writes go to a tmpfs mounted on `folder`, which must not exist yet.
+ * `publicKey` is authorized for root, `admin` (with sudo) and `guest` (without). If `packageRoot` is set,
+ * weft's files from there and its dependencies are preinstalled.
  */
 export async function bootSystemdHost(
   netns: TestNetns,
@@ -83,7 +83,10 @@ export async function bootSystemdHost(
   return { run, close };
 }
 
-/** /var/lib is a plain folder, because weft keeps overlays below it. systemd starts no udev where /sys is read-only. */
+/**
+ * Boot script. /var/lib is kept off overlayfs, because weft stores its own overlay layers there. Mounting
+ * /sys read-only stops systemd from starting udev.
+ */
 const boot = `
   mount -t tmpfs -o size=2g none "$PWD" && cd "$PWD"
   mkdir changes work root

@@ -1,24 +1,23 @@
-/** What a firewall lets in besides what it lets in by itself. */
+/** Inbound traffic to allow in addition to the firewall's defaults. */
 export interface Allowed {
-  /** TCP ports of the host that anybody may reach; 22 if not said. */
+  /** Host TCP ports that are open to any source. Defaults to 22. */
   readonly tcpPorts?: readonly number[];
 }
 
-/** The settings of ufw. */
 export interface UfwSettings extends Allowed {
-  /** As in `ufw default reject routed`. "deny" if not said. */
+  /** The forward policy, as in `ufw default reject routed`. Defaults to "deny". */
   readonly routed?: "deny" | "reject";
-  /** Whether it logs the forwarded packets that it refuses, as after `ufw logging low`. */
+  /** Whether to log blocked forwarded packets, as with `ufw logging low`. */
   readonly logs?: boolean;
 }
 
-/** What differs between the two families in a rule set of ufw. */
+/** The parts of a ufw ruleset that differ between IPv4 and IPv6. */
 interface Family {
-  /** How its chains' names begin. */
+  /** The chain name prefix. */
   readonly prefix: string;
   readonly before: readonly string[];
   readonly beforeForward: readonly string[];
-  /** What it does with packets that are not for this host; only IPv4 has broadcasts. */
+  /** Rules for packets not addressed to this host. Empty for IPv6, which has no broadcast. */
   readonly notLocal: readonly string[];
 }
 
@@ -56,12 +55,12 @@ const ipv6: Family = {
   notLocal: [],
 };
 
-/** For iptables-restore: the filter table as ufw lays it out, with its default policies: INPUT and FORWARD are dropped. */
+/** Returns iptables-restore input that mimics ufw's filter table, with INPUT and FORWARD set to DROP. */
 export function ufwRules(settings: UfwSettings = {}): string {
   return filterTable(ipv4, settings);
 }
 
-/** The same for ip6tables-restore. */
+/** Like {@link ufwRules}, but for ip6tables-restore. */
 export function ufw6Rules(settings: UfwSettings = {}): string {
   return filterTable(ipv6, settings);
 }
@@ -70,7 +69,7 @@ const hooks = ["input", "forward", "output"] as const;
 const established = "-m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT";
 const invalid = "-m conntrack --ctstate INVALID -j DROP";
 
-/** Each built-in chain passes ufw's own in this order; the user's is called at the end of the one before. */
+/** The ufw chains that each built-in chain calls, in order. `before-*` ends with a jump to `user-*`. */
 const stages = (hook: string) => [
   `before-logging-${hook}`,
   `before-${hook}`,

@@ -18,7 +18,7 @@ function write(file: string, text = ""): void {
   writeFileSync(join(root, file), text);
 }
 
-test("the first file that announces a plugin counts, in Docker's order", () => {
+test("discovers plugin files in Docker's order of precedence", () => {
   const files = [
     ["lib/net.json", '{"Name": "net", "Addr": "tcp://127.0.0.1:6"}', { host: "127.0.0.1", port: 6 }],
     ["lib/net/net.spec", "tcp://127.0.0.1:5", { host: "127.0.0.1", port: 5 }],
@@ -34,12 +34,12 @@ test("the first file that announces a plugin counts, in Docker's order", () => {
   }
 });
 
-test("an IPv6 address has brackets", () => {
+test("parses a bracketed IPv6 address", () => {
   write("etc/net.spec", "tcp://[::1]:8080");
   assert.deepEqual(findPlugin("net", folders), { host: "::1", port: 8080 });
 });
 
-test("a missing plugin is refused with all places, and a name leads to no other folder", () => {
+test("lists the searched paths for a missing plugin and prevents path traversal", () => {
   write("secret.sock");
   for (const name of ["none", "../secret", "", "..", "vendor/net:latest"])
     assert.throws(() => findPlugin(name, folders), {
@@ -48,7 +48,7 @@ test("a missing plugin is refused with all places, and a name leads to no other 
     });
 });
 
-test("a file without a valid address is named", () => {
+test("reports which plugin file has an invalid address", () => {
   const cases: readonly (readonly [file: string, text: string, why: RegExp])[] = [
     ["a.spec", "127.0.0.1:80", /"127\.0\.0\.1:80" should be unix:\/\/\/PATH or tcp:\/\/HOST:PORT$/],
     ["b.spec", "", /"" should be/],

@@ -43,7 +43,7 @@ async function listen(server: Server | https.Server, where: string | number): Pr
   return typeof where === "string" ? 0 : (server.address() as AddressInfo).port; // a TCP server's address
 }
 
-/** Answers the activation, and anything else by `answer`. */
+/** Handles Plugin.Activate and passes all other requests to `answer`. */
 function withActivation(answer: RequestListener): RequestListener {
   return (request, response) => {
     if (request.url === "/Plugin.Activate") response.end('{"Implements": ["NetworkDriver"]}');
@@ -57,7 +57,7 @@ const echo = withActivation(async (request, response) => {
   response.end(JSON.stringify({ method: request.url, accept: request.headers.accept, text }));
 });
 
-test("a plugin on a TCP port gets the same requests as from Docker", async () => {
+test("sends Docker-compatible requests to a plugin over TCP", async () => {
   const port = await listen(createServer(echo), 0);
   writeFileSync(join(root, "net.spec"), `tcp://127.0.0.1:${port}`);
   assert.deepEqual(await plugin().call("NetworkDriver.Join", { a: 1 }), {
@@ -67,7 +67,7 @@ test("a plugin on a TCP port gets the same requests as from Docker", async () =>
   });
 });
 
-/** Writes a certificate for this machine, which is its own authority, and its key. */
+/** Writes a self-signed certificate for 127.0.0.1 and returns it with its key. */
 async function writeCertificate(name: string): Promise<{ readonly cert: string; readonly key: string }> {
   const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
@@ -81,7 +81,7 @@ async function writeCertificate(name: string): Promise<{ readonly cert: string; 
   return { cert, key: KeyObject.from(keys.privateKey).export({ type: "pkcs8", format: "pem" }).toString() };
 }
 
-test("a plugin with TLS is checked by the authority in its file, if there is one", async () => {
+test("verifies a plugin's TLS certificate against the configured CA", async () => {
   const own = await writeCertificate("own.pem");
   await writeCertificate("other.pem");
   const port = await listen(https.createServer(own, echo), 0);
@@ -102,7 +102,7 @@ test("a plugin with TLS is checked by the authority in its file, if there is one
   });
 });
 
-test("an endless answer is cut off", async () => {
+test("rejects a response that exceeds the size limit", async () => {
   const answer = withActivation((_request, response) => {
     const more = () => void response.write("x".repeat(100_000), (error) => error ?? more());
     more();
@@ -113,7 +113,7 @@ test("an endless answer is cut off", async () => {
   });
 });
 
-test("a caller can give up a call", async () => {
+test("aborts a call when its signal fires", async () => {
   const caller = new AbortController();
   await listen(createServer(withActivation(() => caller.abort())), join(root, "run/net.sock"));
   await assert.rejects(plugin().call("NetworkDriver.Join", {}, { signal: caller.signal }), {
@@ -122,7 +122,7 @@ test("a caller can give up a call", async () => {
   });
 });
 
-test("a method may be missing if it is optional", async () => {
+test("tolerates a 404 only for optional methods", async () => {
   const answer = withActivation((_request, response) => response.writeHead(404).end("404 page not found"));
   await listen(createServer(answer), join(root, "run/net.sock"));
   assert.deepEqual(await plugin().call("NetworkDriver.Leave", {}, { optional: true }), {});
@@ -131,7 +131,7 @@ test("a method may be missing if it is optional", async () => {
   });
 });
 
-test("a plugin that moved is found again, and so is one that came late", async () => {
+test("discovers a plugin that starts late or changes its address", async () => {
   const late = plugin();
   await assert.rejects(late.activate("NetworkDriver"), { code: "DRIVER_NOT_FOUND" });
   const first = createServer(echo);
@@ -140,14 +140,14 @@ test("a plugin that moved is found again, and so is one that came late", async (
   await assert.rejects(late.activate("IpamDriver"), {
     message: "plugin net is there, but it is no IpamDriver",
   });
-  first.close(); // which removes the socket
+  first.close(); // also removes the socket
   await assert.rejects(late.call("NetworkDriver.Join", {}), { code: "PLUGIN_UNREACHABLE" });
   const port = await listen(createServer(echo), 0);
   writeFileSync(join(root, "net.spec"), `tcp://127.0.0.1:${port}`);
   await late.call("NetworkDriver.Join", {});
 });
 
-test("a refused removal is reported and not repeated, and a missing plugin counts only at the end", async () => {
+test("reports a failed cleanup without retrying, and a missing plugin only on the final attempt", async () => {
   await assert.rejects(plugin().undo("NetworkDriver.Leave", {}), { code: "DRIVER_NOT_FOUND" });
   assert.equal(leftBehind.length, 0);
   await plugin({ isFinal: true }).undo("NetworkDriver.Leave", {});
@@ -162,7 +162,7 @@ test("a refused removal is reported and not repeated, and a missing plugin count
   );
 });
 
-test("a machine that does not answer is given up before the kernel does so", () =>
+test("times out on an unresponsive host before the kernel does", () =>
   withNetns(1, ([host]) => {
     host.exec("ip", "link", "add", "silent", "type", "veth", "peer", "name", "peer");
     host.exec("ip", "address", "add", "10.0.0.1/24", "dev", "silent");

@@ -58,7 +58,7 @@ const cases: readonly (readonly [PolicyTest, failure?: string])[] = [
   [{ to: { dns: "example.org" }, port: 443, expect: "allow" }, "db would not reach example.org on port 443"],
 ];
 
-test("a test has to hold for all of its ends and all of its ports, also in the mode audit", () => {
+test("a policy test must hold for every matching peer and port, even in audit mode", () => {
   for (const mode of ["enforce", "audit"] as const)
     for (const [one, failure] of cases)
       assert.deepEqual(
@@ -68,7 +68,7 @@ test("a test has to hold for all of its ends and all of its ports, also in the m
       );
 });
 
-test("a test sees that names have addresses, and that addresses have names and containers", () => {
+test("policy tests account for overlap between DNS names, CIDRs and containers", () => {
   const fails = (rule: Peer, to: Peer, expect: PolicyTest["expect"] = "deny") =>
     brokenTests([{ ...db, egress: [{ to: [rule] }], tests: [{ to, port: 443, expect }] }], containers)
       .length > 0;
@@ -96,7 +96,7 @@ test("a test sees that names have addresses, and that addresses have names and c
   );
 });
 
-test("a test looks only at the rules for its port, and is refused if they are too many", () => {
+test("a policy test evaluates only the rules for its port and fails if there are too many", () => {
   const failures = (portAt: (at: number) => number) => {
     const ingress = Array.from({ length: 2000 }, (_, at) => ({
       from: [{ cidr: `10.${at >> 7}.${2 * (at & 127)}.0/24` }],
@@ -113,7 +113,7 @@ test("a test looks only at the rules for its port, and is refused if they are to
   );
 });
 
-test("each selector that matches no container is named with its place", () => {
+test("reports the path of each selector that matches no container", () => {
   const policy: Policy = {
     ...db,
     select: role("bd"),
@@ -126,7 +126,7 @@ test("each selector that matches no container is named with its place", () => {
   );
 });
 
-test("the matrix joins the containers that the policies do not tell apart", () => {
+test("the connectivity matrix groups containers that policies treat identically", () => {
   const { groups, ports } = matrixOf([db], containers, 100);
   const rows = ports.map(
     (row, at) =>
@@ -148,7 +148,7 @@ test("the matrix joins the containers that the policies do not tell apart", () =
   );
 });
 
-test("the text of a peer is YAML for the same peer", () => {
+test("a formatted peer round-trips through YAML", () => {
   const peers: readonly Peer[] = [
     {},
     { dns: "*.a.org" },

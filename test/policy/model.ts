@@ -1,23 +1,24 @@
-// What policies mean, as Kubernetes' documentation says it. It shares no code with src/, so that tests can compare both.
+// A reference model of network policy semantics, based on the Kubernetes documentation. It shares no code
+// with src/, so tests can use it as an oracle.
 
 import { BlockList, isIPv6 } from "node:net";
 import fc from "fast-check";
 import type { Peer, Policy } from "../../src/policy/index.ts";
 
-/** One end of a connection. Only a container of the policies' network has a name and labels. */
+/** One end of a connection. Only containers on the policies' network have a name and labels. */
 export interface ModelEnd {
   readonly address: string;
   readonly name?: string | undefined;
   readonly labels?: Readonly<Record<string, string>> | undefined;
 }
 
-/** A protocol with a port, or ping. */
+/** A protocol and port. "icmp" stands for ping. */
 export interface ModelPort {
   readonly protocol: "tcp" | "udp" | "sctp" | "icmp";
   readonly port: number;
 }
 
-/** Whether a connection passes. */
+/** Whether the policies allow a connection. */
 export function modelAllows(
   all: readonly Policy[],
   client: ModelEnd,
@@ -66,14 +67,14 @@ function isPort(text: string, { protocol, port }: ModelPort): boolean {
   return own === protocol && Number(from) <= port && port <= Number(to);
 }
 
-/** What random policies are made of. */
+/** The building blocks for random policies. */
 export interface Vocabulary {
   readonly selectors: readonly Policy["select"][];
   readonly blocks: readonly Peer[];
   readonly ports: readonly (string | number)[];
 }
 
-/** Returns random lists of the policies of one network. */
+/** Generates random policy lists for one network. */
 export function randomPolicies(
   network: string,
   { selectors, blocks, ports }: Vocabulary,

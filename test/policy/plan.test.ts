@@ -103,7 +103,7 @@ function elementsOf(scene: PolicyScene): readonly NftElementObject[] {
   return [...planPolicies(scene).parts.values()].flat().filter((object) => object.kind === "nft-element");
 }
 
-/** Returns the keys of a set as texts. */
+/** Returns a set's keys as sorted strings. */
 function keysOf(scene: PolicyScene, set: string): readonly string[] {
   const text = (part: unknown) =>
     typeof part === "object" ? Object.values(part ?? {}).join("-") : String(part);
@@ -113,7 +113,7 @@ function keysOf(scene: PolicyScene, set: string): readonly string[] {
     .sort();
 }
 
-/** Returns a function that looks a connection up in the elements, in the order of the rules of tables.ts. */
+/** Simulates the kernel: looks up a connection in the set elements, in the rule order of tables.ts. */
 function kernelOf(elements: readonly NftElementObject[]) {
   const value = (part: unknown) =>
     typeof part === "string" ? addressToBigInt(parseAddress(part)) : Number(part);
@@ -130,7 +130,7 @@ function kernelOf(elements: readonly NftElementObject[]) {
     );
     assert.ok(
       new Set(found.map((one) => JSON.stringify(one))).size <= 1,
-      `the kernel refuses elements of ${set} that overlap`,
+      `${set} has overlapping elements, which the kernel would reject`,
     );
     return found[0];
   };
@@ -153,7 +153,7 @@ function kernelOf(elements: readonly NftElementObject[]) {
     passes("egress", client, server, port) && passes("ingress", server, client, port);
 }
 
-test("the elements, the judgement and the list of ports all agree with the model", () => {
+test("nftables elements, policy decisions and allowed ports all match the reference model", () => {
   const asEnd = ({ address, name, labels }: ModelEnd) => ({
     address: parseAddress(address),
     container: labels && { labels: digestsOf({ container: name, labels }) },
@@ -206,7 +206,7 @@ const tcp80 = { protocol: "tcp", port: 80 } as const;
 const [web, api, first, second] = containers.map((one) => endpointOf(one));
 assert.ok(web && api && first && second);
 
-test("a container without labels is closed both ways, and is nobody's peer", () => {
+test("isolates a container with unknown labels in both directions and never matches it as a peer", () => {
   const all: Policy[] = [{ ...db, ingress: [{ from: [{}] }] }];
   const kernel = kernelOf(
     elementsOf(sceneOf(all, { endpoints: [web, { ...api, labels: undefined }, first] })),
@@ -222,7 +222,7 @@ test("a container without labels is closed both ways, and is nobody's peer", () 
   );
 });
 
-test("an image's labels close a container, and allow nothing", () => {
+test("image labels can isolate a container but never grant access", () => {
   const ofImage = (one: PolicyEndpoint) => ({ ...one, labels: "", imageLabels: one.labels });
   const passes = (...endpoints: PolicyEndpoint[]) =>
     kernelOf(elementsOf(sceneOf([db], { endpoints })))("10.1.0.3", "10.1.0.4", tcp80);
@@ -232,7 +232,7 @@ test("an image's labels close a container, and allow nothing", () => {
   );
 });
 
-test("only containers that are open for ingress get broadcasts, and only this host's ports are guarded", () => {
+test("blocks broadcasts to ingress-isolated containers and adds anti-spoofing only for local ports", () => {
   const scene = sceneOf([db], { endpoints: [web, first, { ...second, ports: [] }] });
   assert.deepEqual(keysOf(scene, "open"), ["veth-c0"]);
   assert.deepEqual(keysOf(scene, "own4"), [
@@ -242,7 +242,7 @@ test("only containers that are open for ingress get broadcasts, and only this ho
   assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.5"]);
 });
 
-test("further addresses are never those of another container, and a floating one has its container's rules", () => {
+test("additional addresses exclude other containers' IPs, and a floating IP inherits its owner's rules", () => {
   const further = ["10.0.0.0/15", "10.1.0.3", "10.1.0.99"].map(parseBlock);
   const scene = sceneOf([db], { endpoints: [api, { ...first, further }] });
   assert.deepEqual(keysOf(scene, "further4"), [
@@ -258,7 +258,7 @@ test("further addresses are never those of another container, and a floating one
   );
 });
 
-test("an address on Docker's gateway bridge is closed with its container, and is no peer", () => {
+test("isolates a container's address on Docker's gateway bridge without matching it to peer selectors", () => {
   const gateway = {
     link: "veth-gw",
     mac: parseMac("02:00:00:00:01:00"),
@@ -300,13 +300,13 @@ test("an address on Docker's gateway bridge is closed with its container, and is
   );
 });
 
-test("a floating address is a single free one of the network, and only its first container has it", () => {
+test("only a single unused address in the subnet can float, and the first container to claim it wins", () => {
   const further = ["10.1.0.99", "10.1.0.128/31", "192.168.0.1"].map(parseBlock);
   const scene = sceneOf([db], { endpoints: [first, second].map((one) => ({ ...one, further })) });
   assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.5", "10.1.0.99"]);
 });
 
-test("two groups with the same hash get two numbers", () => {
+test("assigns distinct numbers to groups with colliding hashes", () => {
   const groups = new NumberedGroups(1);
   const numberOf = (key: string) =>
     groups.numberOf({ key, hash: 7, peers: [], selectors: [], ranges: [], patterns: [] });
@@ -316,7 +316,7 @@ test("two groups with the same hash get two numbers", () => {
   );
 });
 
-test("a proxy takes the clients that its servers take, and nobody while their rules differ", () => {
+test("a proxied port allows the same clients as its backends, or none while their rules differ", () => {
   const proxiedTo = (...servers: PolicyEndpoint[]) => {
     const port = {
       family: 4,
@@ -357,7 +357,7 @@ test("a proxy takes the clients that its servers take, and nobody while their ru
   );
 });
 
-test("a new rule or container changes no element of the others, and two networks share no number", () => {
+test("keeps existing elements when a rule or container is added, and numbers groups uniquely across networks", () => {
   const texts = (scene: PolicyScene) =>
     elementsOf(scene).map((one) => `${identityOf(one)} ${one.element.data}`);
   const before = texts(sceneOf([db], { endpoints: [api, first] }));
@@ -375,7 +375,7 @@ test("a new rule or container changes no element of the others, and two networks
   );
 });
 
-test("the addresses of a name go to a group that ends with the name's rule", () => {
+test("stores resolved addresses in a group specific to the DNS rule", () => {
   const grants = (dns: string, ports?: number[]) =>
     planPolicies(sceneOf([{ ...db, egress: [{ to: [{ dns }], ...(ports && { ports }) }] }])).nameGrants(
       first,

@@ -1,4 +1,4 @@
-/** A proxy worker that handles only "serve". It throws at any other request, while its descriptors are open. */
+/** A proxy worker that handles "serve" and crashes on any other request, leaving its descriptors open. */
 import { readSync } from "node:fs";
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import * as sys from "../../src/kernel/syscalls.ts";

@@ -4,10 +4,10 @@ import { type ProxyLimits, proxyLimits } from "../../src/ports/proxy-context.ts"
 import { ProxyEngine } from "../../src/ports/proxy-engine.ts";
 import { type ProxiedHost, withProxiedHost } from "./proxied-host.ts";
 
-/** How long to wait for the kernel before a test fails, in ms. */
+/** How long to wait for the kernel before failing the test. */
 const patienceMs = 60_000;
 
-/** A proxy engine on this thread, with a clock that the test controls. */
+/** A proxy engine that runs on the test's thread with a fake clock. */
 export interface EngineHost extends ProxiedHost {
   readonly engine: ProxyEngine;
   /** Advances the clock by `ms` and runs one step. Returns the number of events. */

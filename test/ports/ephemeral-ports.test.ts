@@ -9,7 +9,7 @@ import {
 } from "../../src/ports/ephemeral-ports.ts";
 import { ephemeralSettings } from "../../src/ports/index.ts";
 
-test("parseLocalPortRange returns the fallback range for invalid text", () => {
+test("parseLocalPortRange returns the fallback range for invalid input", () => {
   assert.deepEqual(parseLocalPortRange("32768\t60999\n"), { first: 32_768, last: 60_999 });
   assert.deepEqual(parseLocalPortRange("1 65535"), { first: 1, last: 65_535 });
   for (const text of ["", "32768", "60999 32768", "0 10", "1 65536", "a b", "1 2 3"])
@@ -42,7 +42,7 @@ test("ephemeralSettings reads the host's sysctls", () => {
   );
 });
 
-test("portsAfter yields every unreserved port once, the previous port last", () => {
+test("portsAfter yields each unreserved port once, ending with the previous port", () => {
   const part = fc.tuple(fc.integer({ min: 990, max: 1060 }), fc.nat({ max: 9 }));
   const reserved = fc.array(
     part.map(([first, more]) => ({ first, last: first + more })),
@@ -62,7 +62,7 @@ test("portsAfter yields every unreserved port once, the previous port last", () 
       );
       if (free.includes(previous)) assert.equal(ports.at(-1), previous);
       const turns = ports.filter((port, i) => i > 0 && port < (ports[i - 1] ?? 0));
-      assert.ok(turns.length <= 1, "goes round once");
+      assert.ok(turns.length <= 1, "wraps around at most once");
     }),
   );
 });

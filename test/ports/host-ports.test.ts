@@ -36,7 +36,7 @@ const refused =
   (code: "PORT_IN_USE" | "PORTS_EXHAUSTED" | "HOST_ADDRESS_MISSING", words: string) => (e: unknown) =>
     isWeftError(e, code) && e.message.includes(words);
 
-test("all addresses of a request get the same port, in the order of the requests", () => {
+test("binds the same port on all addresses of a request and preserves request order", () => {
   const { sockets, ports } = given();
   const bindings = ports.allocate("owner", [
     request("8080:80"),
@@ -50,7 +50,7 @@ test("all addresses of a request get the same port, in the order of the requests
   assert.deepEqual([sockets.opened, ports.bindings], [[], []]);
 });
 
-test("ephemeral ports continue after the last one of the protocol, and skip reserved and used ports", () => {
+test("allocates ephemeral ports sequentially per protocol, skipping reserved and used ports", () => {
   const { sockets, ports } = given();
   sockets.occupy(hostPortOf("[::1]:40001/tcp"));
   const next = (text: string) => ports.allocate("owner", [request(text)])[0]?.hostPort;
@@ -60,7 +60,7 @@ test("ephemeral ports continue after the last one of the protocol, and skip rese
     ports.bindings.filter(({ hostPort }) => hostPort === 40_004),
   );
   assert.deepEqual([next("82"), next("82"), next("82"), next("82")], [40_006, 40_007, 40_008, 40_009]);
-  assert.equal(next("83"), 40_004, "a port that was given up is not the next one given");
+  assert.equal(next("83"), 40_004, "a released port is reused only after wrapping around");
   sockets.vacate(hostPortOf("[::1]:40001/tcp"));
   assert.equal(next("84"), 40_001);
   const exhausted = refused(
@@ -71,7 +71,7 @@ test("ephemeral ports continue after the last one of the protocol, and skip rese
   assert.equal(next("85/udp"), 40_001);
 });
 
-test("an ephemeral port is found even if other programs use most of the range", () => {
+test("finds an ephemeral port even if other processes use most of the range", () => {
   const { sockets, ports } = given({ range: { first: 1000, last: 60_000 }, reserved: [] });
   for (let port = 1000; port < 60_000; port++) sockets.occupy(hostPortOf(`0.0.0.0:${port}/tcp`));
   assert.deepEqual(texts(ports.allocate("owner", [request("80")])), [
@@ -80,7 +80,7 @@ test("an ephemeral port is found even if other programs use most of the range", 
   ]);
 });
 
-test("the first free port of a range is used", () => {
+test("allocates the first free port in a range", () => {
   const { sockets, ports } = given();
   sockets.occupy(hostPortOf("[::]:8000/tcp"));
   const next = () => ports.allocate("owner", [request("8000-8002:80")])[0]?.hostPort;
@@ -93,7 +93,7 @@ test("the first free port of a range is used", () => {
   assert.equal(next(), 8001);
 });
 
-test("refusals have Docker's messages", () => {
+test("reports bind failures with Docker's error messages", () => {
   const { sockets, ports } = given();
   ports.allocate("owner", [request("80:80")]);
   sockets.occupy(hostPortOf("[2001:db8::1]:443/tcp"));
@@ -122,7 +122,7 @@ test("refusals have Docker's messages", () => {
   assert.deepEqual(sockets.opened, ["0.0.0.0:80/tcp", "[::]:80/tcp"]);
 });
 
-test("a refused port releases all other ports of the same call", () => {
+test("rolls back the whole allocation if one port is unavailable", () => {
   const { sockets, ports } = given();
   sockets.occupy(hostPortOf("0.0.0.0:3/tcp"));
   assert.throws(() => ports.allocate("owner", [request("1:1"), request("2"), request("3:3")]));
@@ -133,7 +133,7 @@ test("a refused port releases all other ports of the same call", () => {
   assert.deepEqual([sockets.opened, ports.bindings], [[], []]);
 });
 
-test("reserve takes the ports that are free after a restart, and returns the others", () => {
+test("reserve reclaims free ports after a restart and returns the conflicts", () => {
   const { sockets, ports } = given();
   const before = ports.allocate("owner", [
     request("80:80"),
@@ -151,14 +151,14 @@ test("reserve takes the ports that are free after a restart, and returns the oth
   assert.deepEqual(
     sockets.opened,
     ["0.0.0.0:80/tcp", "192.0.2.9:82/tcp", "[::]:80/tcp", "[::]:81/tcp"],
-    "also on an address that the host lacks now",
+    "includes the address that the host no longer has",
   );
   const opened = again.bindings.map((binding) => again.socketOf("owner", binding).fd);
-  assert.equal(again.reserve("owner", before).length, 1, "the same is refused");
+  assert.equal(again.reserve("owner", before).length, 1, "a retry reports the same conflict");
   assert.deepEqual(
     again.bindings.map((binding) => again.socketOf("owner", binding).fd),
     opened,
-    "and what is held stays",
+    "a retry keeps the existing sockets",
   );
   const other = before.slice(0, 1).map((binding) => ({ ...binding, port: 8888 }));
   assert.deepEqual(
@@ -173,7 +173,7 @@ test("reserve takes the ports that are free after a restart, and returns the oth
   assert.deepEqual(sockets.opened, []);
 });
 
-test("an owner cannot release, look up or reserve the ports of another owner", () => {
+test("an owner cannot release, look up or reserve another owner's ports", () => {
   const { sockets, ports } = given();
   const bindings = ports.allocate("one", [request("80:80")]);
   const [first] = bindings;
@@ -189,7 +189,7 @@ test("an owner cannot release, look up or reserve the ports of another owner", (
   assert.deepEqual(sockets.opened, []);
 });
 
-test("ports that are set aside for others count as taken", () => {
+test("treats ports set aside for other owners as taken", () => {
   const { ports } = given();
   const promised = hostPortOf("192.0.2.1:40000/tcp");
   const isPromised = (one: HostPort) => hostPortsConflict(one, promised);
@@ -204,7 +204,7 @@ test("ports that are set aside for others count as taken", () => {
   ports.close();
 });
 
-test("one socket reserves a port of both families, and is replaced when one family is released", () => {
+test("reserves both IP families with one socket and replaces it when one family is released", () => {
   const { ports, sockets } = given();
   const [four, six] = ports.allocate("owner", [request("80:80")]);
   assert.ok(four !== undefined && six !== undefined);
@@ -226,7 +226,7 @@ test("one socket reserves a port of both families, and is replaced when one fami
   assert.deepEqual(sockets.opened, []);
 });
 
-test("a refusal names the family whose port is taken", () => {
+test("a bind error identifies the conflicting IP family", () => {
   for (const taken of ["0.0.0.0:80/tcp", "[2001:db8::1]:80/tcp"]) {
     const { ports, sockets } = given();
     sockets.occupy(hostPortOf(taken));
@@ -269,7 +269,7 @@ test("batch calls onReserve once, before it enters the namespace", () => {
   assert.equal(ports.size, 3);
 });
 
-test("release reports an error if the remaining family loses its port", () => {
+test("release throws if it cannot rebind the port for the remaining IP family", () => {
   const { ports, sockets } = given();
   const [four, six] = ports.allocate("owner", [request("80:80")]);
   assert.ok(four !== undefined && six !== undefined);
@@ -282,7 +282,7 @@ test("release reports an error if the remaining family loses its port", () => {
   assert.deepEqual([ports.bindings, sockets.opened], [[], []]);
 });
 
-test("an error at one port releases all ports of the call", () => {
+test("rolls back all ports if opening one socket throws", () => {
   const sockets = new MemoryPortSockets();
   const ports = new HostPorts({
     sockets: {
@@ -307,7 +307,7 @@ test("an error at one port releases all ports of the call", () => {
   assert.deepEqual([sockets.opened, ports.bindings], [[], []]);
 });
 
-test("a port can be reserved exactly if it conflicts with no reserved port", () => {
+test("reserves a port if and only if it conflicts with no existing reservation", () => {
   const hosts = addresses("0.0.0.0", "127.0.0.1", "192.0.2.1", "::", "::1", "2001:db8::1");
   const operation = fc.record({
     host: fc.constantFrom(...hosts),

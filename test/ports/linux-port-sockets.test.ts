@@ -14,7 +14,7 @@ import { addresses, hostPortOf, specOf } from "./samples.ts";
 
 const settings = () => ({ range: { first: 40_000, last: 40_999 }, reserved: [] });
 
-/** Runs `work` with the ports of a network namespace that has the addresses 192.0.2.1 and 2001:db8::1. */
+/** Runs `work` with a HostPorts for a namespace that has the addresses 192.0.2.1 and 2001:db8::1. */
 async function withHost(work: (ports: HostPorts, host: TestNetns) => void | Promise<void>): Promise<void> {
   await withNetns(1, async ([host]) => {
     host.exec("ip", "link", "set", "lo", "up");
@@ -29,7 +29,7 @@ async function withHost(work: (ports: HostPorts, host: TestNetns) => void | Prom
   });
 }
 
-/** Tries to bind a port like another program, with SO_REUSEADDR for TCP. Closes the socket if it succeeds. */
+/** Whether another process could bind the port, using SO_REUSEADDR for TCP. */
 function canBind(host: TestNetns, text: string): boolean {
   const { protocol, hostAddress, hostPort } = hostPortOf(text);
   try {
@@ -42,7 +42,7 @@ function canBind(host: TestNetns, text: string): boolean {
 }
 
 for (const usually of ["0", "1"])
-  test(`no other program can bind a reserved port, bindv6only=${usually}`, () =>
+  test(`other processes cannot bind a reserved port, bindv6only=${usually}`, () =>
     withHost((ports, host) => {
       host.exec("sysctl", "-qw", `net.ipv6.bindv6only=${usually}`);
       const cases: readonly (readonly [string, Readonly<Record<string, boolean>>])[] = [
@@ -72,11 +72,11 @@ for (const usually of ["0", "1"])
       }
     }));
 
-test("LinuxPortSockets passes the compliance test of PortSockets", async () => {
+test("LinuxPortSockets passes the PortSockets compliance test", async () => {
   await withHost((_ports, host) => checkPortSockets(new LinuxPortSockets(host.path)));
 });
 
-test("ports of other programs are skipped or refused", async () => {
+test("skips or rejects ports that another process has bound", async () => {
   await withHost((ports, host) => {
     const theirs = [sys.SOCK_STREAM, sys.SOCK_DGRAM].map((type) => bindIn(host, "::1", 40_000, type));
     sys.listen(theirs[0] ?? -1, 1);
@@ -89,13 +89,13 @@ test("ports of other programs are skipped or refused", async () => {
         code: "PORT_IN_USE",
         message: `failed to bind host port [::]:40000/${protocol}: address already in use`,
       });
-      assert.equal(canBind(host, `0.0.0.0:40000/${protocol}`), true, "the IPv4 half was given back");
+      assert.equal(canBind(host, `0.0.0.0:40000/${protocol}`), true, "the IPv4 port was released");
     }
     for (const fd of theirs) sys.close(fd);
   });
 });
 
-test("an address that the host does not have is refused", async () => {
+test("rejects an address that is not assigned to the host", async () => {
   await withHost((ports) => {
     for (const address of ["192.0.2.77", "2001:db8::77"])
       for (const protocol of ["tcp", "udp"])
@@ -107,9 +107,9 @@ test("an address that the host does not have is refused", async () => {
   });
 });
 
-test("an IPv6 address can be used while the host checks whether another machine has it", async () => {
+test("binds a tentative IPv6 address during duplicate address detection", async () => {
   await withHost((ports, host) => {
-    host.exec("ip", "link", "add", "d0", "up", "type", "bridge"); // it has no carrier, so the check does not end
+    host.exec("ip", "link", "add", "d0", "up", "type", "bridge"); // no carrier, so DAD never completes
     host.exec("ip", "address", "add", "2001:db8:1::1/64", "dev", "d0");
     assert.match(host.exec("ip", "address", "show", "dev", "d0"), /2001:db8:1::1.* tentative/);
     const request = { spec: specOf("80:80"), hostAddresses: addresses("2001:db8:1::1") };
@@ -117,16 +117,14 @@ test("an IPv6 address can be used while the host checks whether another machine 
   });
 });
 
-test("an IPv6 address that another machine has is refused", async () => {
+test("rejects an IPv6 address that failed duplicate address detection", async () => {
   await withNetns(["host", "other"], async ({ host, other }) => {
     host.exec("ip", "link", "add", "eth0", "up", "type", "veth", "peer", "name", "eth0", "netns", other.path);
     other.exec("ip", "address", "add", "2001:db8:1::1/64", "dev", "eth0", "nodad");
     other.exec("ip", "link", "set", "eth0", "up");
-    await until("the other machine can answer", () =>
-      other.exec("ip", "link", "show", "eth0").includes("state UP"),
-    );
+    await until("the peer's link is up", () => other.exec("ip", "link", "show", "eth0").includes("state UP"));
     host.exec("ip", "address", "add", "2001:db8:1::1/64", "dev", "eth0");
-    await until("the host finds the other machine", () =>
+    await until("the host detects the duplicate address", () =>
       host.exec("ip", "address", "show", "dev", "eth0").includes("dadfailed"),
     );
     const ports = new HostPorts({ sockets: new LinuxPortSockets(host.path), settings });
@@ -135,7 +133,7 @@ test("an IPv6 address that another machine has is refused", async () => {
   });
 });
 
-test("a port that was reserved before opens when the host gets its address", async () => {
+test("a port reserved on a missing address accepts connections once the address is added", async () => {
   await withHost(async (ports, host) => {
     for (const address of ["192.0.2.77", "2001:db8::77"]) {
       const text = isIpv6(parseAddress(address)) ? `[${address}]` : address;
@@ -152,12 +150,12 @@ test("a port that was reserved before opens when the host gets its address", asy
   });
 });
 
-test("a port with connections in TIME_WAIT can be reserved again at once", async () => {
+test("reserves a port that still has connections in TIME_WAIT", async () => {
   await withHost(async (ports, host) => {
     const server = await serveTcp(host, ["127.0.0.1", 80], (socket) => socket.end());
     const client = connectTcp(host, "127.0.0.1", 80);
     client.resume();
-    await once(client, "end"); // the server ends first, so its side enters TIME_WAIT
+    await once(client, "end"); // the server closes first, so it enters TIME_WAIT
     client.end();
     await once(client, "close");
     await closed(server);
@@ -169,7 +167,7 @@ test("a port with connections in TIME_WAIT can be reserved again at once", async
   });
 });
 
-test("a reserved TCP port accepts connections before it is served", async () => {
+test("a reserved TCP port queues connections before its proxy starts", async () => {
   await withHost(async (ports, host) => {
     const bindings = ports.allocate("owner", [
       { spec: specOf("80:80"), hostAddresses: addresses("0.0.0.0", "::") },
@@ -200,7 +198,7 @@ test("SCTP ports need no socket if the kernel does not support SCTP", async () =
   });
 });
 
-test("reserve after a restart returns the ports that other programs have taken", async () => {
+test("reserve reports ports that another process took during a restart", async () => {
   await withHost(async (ports, host) => {
     const requests = ["80:80", "81:81", "82:82/udp"].map((text) => ({
       spec: specOf(text),
@@ -220,7 +218,7 @@ test("reserve after a restart returns the ports that other programs have taken",
   });
 });
 
-test("a thousand ports can be reserved and released", async () => {
+test("reserves and releases 1,000 port bindings", async () => {
   await withHost((ports, host) => {
     const requests = Array.from({ length: 500 }, () => ({
       spec: specOf("80"),
@@ -236,7 +234,7 @@ test("a thousand ports can be reserved and released", async () => {
   });
 });
 
-test("a missing network namespace is an error", async () => {
+test("throws if the network namespace does not exist", async () => {
   const ports = new HostPorts({ sockets: new LinuxPortSockets("/proc/self/ns/none"), settings });
   assert.throws(
     () => ports.allocate("owner", [{ spec: specOf("80"), hostAddresses: addresses("0.0.0.0") }]),
@@ -244,7 +242,7 @@ test("a missing network namespace is an error", async () => {
   );
 });
 
-test("batch enters the namespace once for several owners, and returns to the thread's own namespace", () =>
+test("batch enters the namespace once for multiple owners and restores the original namespace", () =>
   withHost((ports, host) => {
     const own = readlinkSync("/proc/thread-self/ns/net");
     const binding = (hostPort: number): PortBinding => ({
@@ -265,6 +263,6 @@ test("batch enters the namespace once for several owners, and returns to the thr
     assert.deepEqual([canBind(host, "0.0.0.0:8080/tcp"), canBind(host, "0.0.0.0:8081/tcp")], [false, false]);
     assert.throws(() => ports.batch(1, () => assert.fail("it fails")), /it fails/);
     assert.equal(readlinkSync("/proc/thread-self/ns/net"), own);
-    assert.deepEqual(ports.reserve("two", [binding(8082)]), [], "and again by a way of its own");
+    assert.deepEqual(ports.reserve("two", [binding(8082)]), [], "reserve still works outside a batch");
     assert.equal(canBind(host, "0.0.0.0:8082/tcp"), false);
   }));

@@ -6,14 +6,14 @@ import { checkPortProxies } from "./port-proxies-compliance.ts";
 import { checkPortSockets, missingAddress } from "./port-sockets-compliance.ts";
 import { hostPortOf } from "./samples.ts";
 
-test("MemoryPortSockets has the same conflicts as the kernel", () => {
+test("MemoryPortSockets detects the same port conflicts as the kernel", () => {
   const sockets = new MemoryPortSockets();
   sockets.removeAddress(parseAddress(missingAddress));
   checkPortSockets(sockets);
   assert.deepEqual(sockets.opened, []);
 });
 
-test("a test can occupy and vacate ports, and add and remove addresses", () => {
+test("MemoryPortSockets simulates occupied ports and missing addresses", () => {
   const sockets = new MemoryPortSockets();
   const port = hostPortOf("192.0.2.1:80/tcp");
   sockets.occupy(hostPortOf("0.0.0.0:80/tcp"));
@@ -30,7 +30,7 @@ test("a test can occupy and vacate ports, and add and remove addresses", () => {
   assert.throws(() => sockets.close(1 << 24), RangeError);
 });
 
-test("MemoryPortProxies passes the compliance test of PortProxies", async () => {
+test("MemoryPortProxies passes the PortProxies compliance test", async () => {
   const target = parseAddress("10.0.0.2");
   const samples = ["a", "b", "c"].map(
     (id, fd) => ({ id, protocol: "tcp", fd, target, targetPort: 80 }) as const,
@@ -38,7 +38,7 @@ test("MemoryPortProxies passes the compliance test of PortProxies", async () => 
   await checkPortProxies(new MemoryPortProxies(), samples);
 });
 
-test("a test can crash MemoryPortProxies", async () => {
+test("MemoryPortProxies simulates a crash", async () => {
   const proxies = new MemoryPortProxies();
   const failures: WeftError[] = [];
   proxies.failures.subscribe((error) => failures.push(error));

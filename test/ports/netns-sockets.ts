@@ -9,10 +9,10 @@ import type { TestNetns } from "../netns-fixture.ts";
 /** The network namespace in which a socket is opened. */
 type Netns = Pick<TestNetns, "run">;
 
-// Node opens its sockets in a later turn of the event loop, when the thread is back in its own namespace. These
-// functions therefore open the sockets themselves and pass the descriptors to Node.
+// Node opens sockets on a later event-loop iteration, when the thread is back in its original namespace.
+// These helpers therefore open each socket themselves and pass the descriptor to Node.
 
-/** Opens a socket like another program. IPv6 sockets do not accept IPv4. */
+/** Opens a socket as a typical server would. IPv6 sockets are IPv6-only. */
 function open(address: IpAddress, type: number): number {
   const six = address.includes(":");
   const fd = sys.socket(six ? sys.AF_INET6 : sys.AF_INET, type, 0);
@@ -36,12 +36,12 @@ function openIn(host: Netns, address: string, type: number, use: (fd: number, ad
   });
 }
 
-/** Returns a bound socket in a namespace, like that of another program. `type` is SOCK_STREAM or SOCK_DGRAM. */
+/** Binds a socket in a namespace and returns its descriptor. `type` is SOCK_STREAM or SOCK_DGRAM. */
 export function bindIn(host: Netns, address: string, port: number, type: number): number {
   return openIn(host, address, type, (fd, at) => sys.bind(fd, socketAddress(at, port), `${address}:${port}`));
 }
 
-/** Starts a TCP server in a namespace that calls `serve` for each connection. It allows half-open connections. */
+/** Starts a TCP server in a namespace, with half-open connections allowed. */
 export async function serveTcp(
   host: Netns,
   [address, port]: readonly [string, number],
@@ -55,7 +55,7 @@ export async function serveTcp(
   return server;
 }
 
-/** Opens a TCP connection from a namespace, which may become half-open. Throws KernelError if it is refused at once. */
+/** Connects from a namespace, with half-open allowed. Throws KernelError if refused immediately. */
 export function connectTcp(host: Netns, address: string, port: number): TcpSocket {
   const fd = openIn(host, address, sys.SOCK_STREAM, (opened, at) =>
     sys.connect(opened, socketAddress(at, port), `${address}:${port}`),
@@ -63,17 +63,17 @@ export function connectTcp(host: Netns, address: string, port: number): TcpSocke
   return new TcpSocket({ fd, allowHalfOpen: true });
 }
 
-/** Opens a UDP socket in a namespace. Port 0 stands for any port. */
+/** Opens a UDP socket in a namespace. Port 0 picks an ephemeral port. */
 export async function bindUdp(host: Netns, address: string, port = 0): Promise<UdpSocket> {
   const fd = bindIn(host, address, port, sys.SOCK_DGRAM);
   const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
-  const listening = once(socket, "listening"); // emitted in the next turn
+  const listening = once(socket, "listening"); // emitted asynchronously
   socket.bind({ fd });
   await listening;
   return socket;
 }
 
-/** Closes a server or a UDP socket. Resolves when it is closed. */
+/** Closes a server or UDP socket and waits for its "close" event. */
 export async function closed(one: Server | UdpSocket): Promise<void> {
   const gone = once(one, "close");
   one.close();

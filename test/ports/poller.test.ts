@@ -5,14 +5,14 @@ import * as sys from "../../src/kernel/syscalls.ts";
 import { DescriptorLedger, newLedgerMemory } from "../../src/ports/descriptor-ledger.ts";
 import { Poller } from "../../src/ports/poller.ts";
 
-/** Returns a descriptor that is readable until it is read. */
+/** Returns an eventfd that is ready for reading. */
 function readable(): number {
   const fd = sys.eventfd();
   writeSync(fd, Buffer.from(BigUint64Array.of(1n).buffer));
   return fd;
 }
 
-test("wait reports only descriptors that are ready for their events", () => {
+test("wait reports only the events that each descriptor is registered for", () => {
   const poller = new Poller();
   const [full, empty] = [readable(), sys.eventfd()];
   const told: string[] = [];
@@ -31,12 +31,12 @@ test("wait reports only descriptors that are ready for their events", () => {
   for (const fd of [full, empty, poller.fd]) sys.close(fd);
 });
 
-test("events of a closed descriptor do not reach a new one with the same number", () => {
+test("does not deliver stale events to a reused descriptor number", () => {
   const poller = new Poller();
   const fds = [readable(), readable()];
   const told: string[] = [];
   for (const fd of fds) {
-    // The first callback closes the other descriptor, and its number is reused at once.
+    // The first callback closes the other descriptor, and its number is reused immediately.
     poller.add(fd, sys.EPOLLIN, () => {
       told.push("first");
       poller.remove(fd);
@@ -54,16 +54,16 @@ test("events of a closed descriptor do not reach a new one with the same number"
   for (const fd of [...fds, poller.fd]) sys.close(fd);
 });
 
-test("the descriptors of a ledger can be closed through its shared memory", () => {
+test("a second ledger can close the tracked descriptors through shared memory", () => {
   const memory = newLedgerMemory();
   const ledger = new DescriptorLedger(memory);
   const isOpen = (fd: number) => existsSync(`/proc/self/fd/${fd}`);
-  // Needs several words, and includes the highest bit of a word.
+  // Enough descriptors to span several bitmap words, including a word's highest bit.
   const fds = Array.from({ length: 70 }, () => ledger.own(sys.eventfd()));
   const [first = -1, ...rest] = fds;
   ledger.close(first);
   const heir = sys.eventfd();
-  assert.equal(heir, first, "its number is another's now");
+  assert.equal(heir, first, "the descriptor number was reused");
   const survivor = new DescriptorLedger(memory);
   survivor.closeAll();
   assert.deepEqual(rest.filter(isOpen), []);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { isWeftError } from "../../src/core/index.ts";
 import type { PortProxies, PortProxy } from "../../src/ports/index.ts";
 
-/** Checks an implementation of {@link PortProxies} and closes it. `samples` are three proxies that it can serve. */
+/** Checks a {@link PortProxies} implementation and closes it. `samples` must hold three valid proxies. */
 export async function checkPortProxies(proxies: PortProxies, samples: readonly PortProxy[]): Promise<void> {
   const [a, b, c] = samples;
   assert.ok(a !== undefined && b !== undefined && c !== undefined);
@@ -15,7 +15,7 @@ export async function checkPortProxies(proxies: PortProxies, samples: readonly P
   assert.equal(await served(), 2);
   await assert.rejects(proxies.serve([c, a]), conflict);
   await assert.rejects(proxies.serve([c, c]), conflict);
-  assert.equal(await served(), 2, "all or none");
+  assert.equal(await served(), 2, "a failed serve call starts no proxies");
   await proxies.stop([a.id, "none"]);
   await proxies.stop([a.id]);
   assert.equal(await served(), 1);

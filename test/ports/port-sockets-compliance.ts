@@ -7,8 +7,8 @@ import { hostPortOf } from "./samples.ts";
 export const missingAddress = "198.51.100.7";
 
 /**
- * Checks an implementation of {@link PortSockets}. The host must have the addresses 127.0.0.1, 192.0.2.1, ::1 and
- * 2001:db8::1, and no ports in use.
+ * Checks an implementation of {@link PortSockets}. The host must have the addresses 127.0.0.1, 192.0.2.1, ::1
+ * and 2001:db8::1, and no ports in use.
  */
 export function checkPortSockets(sockets: PortSockets): void {
   for (const protocol of ["tcp", "udp"]) {
@@ -35,7 +35,7 @@ export function checkPortSockets(sockets: PortSockets): void {
   for (const protocol of ["tcp", "udp"] as const) checkBothFamilies(sockets, protocol);
 }
 
-/** The results of a second attempt, by the address that was opened first. */
+/** Expected result of binding a second address, keyed by the address that was bound first. */
 const conflicts: readonly (readonly [string, Readonly<Record<string, OpenedPort["kind"]>>])[] = [
   [
     "0.0.0.0",
@@ -46,7 +46,7 @@ const conflicts: readonly (readonly [string, Readonly<Record<string, OpenedPort[
   ["[::1]", { "[::1]": "taken", "[2001:db8::1]": "open" }],
 ];
 
-/** Checks that a socket of both families conflicts with each address, and each address with it. */
+/** Checks that a dual-stack socket conflicts with every address, whichever is bound first. */
 function checkBothFamilies(sockets: PortSockets, protocol: "tcp" | "udp"): void {
   const both = { protocol, hostPort: 80 };
   for (const address of ["0.0.0.0", "127.0.0.1", "[::]", "[2001:db8::1]"]) {
@@ -65,7 +65,7 @@ function checkBothFamilies(sockets: PortSockets, protocol: "tcp" | "udp"): void 
   }
 }
 
-/** Opens the ports in this order and closes them. Returns the results. */
+/** Opens the ports in order, closes them, and returns the results. */
 function openAll(sockets: PortSockets, ...texts: readonly string[]): readonly string[] {
   return sockets.batch(texts.length, () => {
     const opened = texts.map((text) => sockets.open(hostPortOf(text)));

@@ -34,7 +34,7 @@ test("parsePortSpec supports Docker's syntax", () => {
     assert.deepEqual(parsePortSpec(text).map(formatPortSpec), expected, text);
 });
 
-test("parsePortSpec refuses invalid text with Docker's messages and a hint", () => {
+test("parsePortSpec rejects invalid input with Docker's message and a hint", () => {
   const refusals: readonly (readonly [string, RegExp])[] = [
     ["", /no port specified: /],
     ["80:", /no port specified: 80:/],
@@ -79,7 +79,7 @@ test("parsePortSpec refuses invalid text with Docker's messages and a hint", () 
   }
 });
 
-test("parsePortSpec can parse every result of formatPortSpec", () => {
+test("port specs round-trip through formatPortSpec and parsePortSpec", () => {
   fc.assert(
     fc.property(anySpec, (spec) => {
       assert.deepEqual(parsePortSpec(formatPortSpec(spec)), [spec]);
@@ -87,7 +87,7 @@ test("parsePortSpec can parse every result of formatPortSpec", () => {
   );
 });
 
-test("a range of the sandbox is mapped one to one to the host's range", () => {
+test("maps a container port range one-to-one onto a host port range", () => {
   const ranges = fc.tuple(anyPort, anyPort, fc.nat({ max: 300 }));
   fc.assert(
     fc.property(ranges, ([inside, outside, more]) => {
@@ -102,7 +102,7 @@ test("a range of the sandbox is mapped one to one to the host's range", () => {
   );
 });
 
-test("parsePortSpec throws only INVALID_PORT, for any text", () => {
+test("parsePortSpec throws only INVALID_PORT on arbitrary input", () => {
   const text = fc.string({ unit: fc.constantFrom(..."0189:-/[].%tcpudx"), maxLength: 24 });
   fc.assert(
     fc.property(text, (written) => {
@@ -119,7 +119,7 @@ test("parsePortSpec throws only INVALID_PORT, for any text", () => {
   );
 });
 
-test("parsePortSpecs removes duplicates, but keeps several host ports for one port", () => {
+test("parsePortSpecs removes duplicates but keeps distinct host ports for one container port", () => {
   const texts = ["80:80", "80:80/tcp", "81:80", "80", "80/tcp", "79-80:79-80", "0.0.0.0:80:80"];
   assert.deepEqual(parsePortSpecs(texts).map(formatPortSpec), [
     "80:80/tcp",
@@ -130,7 +130,7 @@ test("parsePortSpecs removes duplicates, but keeps several host ports for one po
   ]);
 });
 
-test("parseExposed accepts only ports of the sandbox", () => {
+test("parseExposed accepts only container ports", () => {
   assert.deepEqual(parseExposed("8080"), [{ protocol: "tcp", port: 8080 }]);
   assert.deepEqual(
     parseExposed("80-82/udp").map(({ protocol, port }) => `${port}/${protocol}`),

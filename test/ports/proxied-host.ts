@@ -6,12 +6,12 @@ import { addresses, specOf } from "./samples.ts";
 /** The sandbox's only address. */
 export const sandboxAddress = "10.9.0.2";
 
-/** A host with several addresses, its ports, and a sandbox connected by a veth pair. */
+/** A host with several addresses, its port allocator, and a sandbox connected over a veth pair. */
 export interface ProxiedHost {
   readonly host: TestNetns;
   readonly sandbox: TestNetns;
   readonly ports: HostPorts;
-  /** Reserves ports on 0.0.0.0 and ::, each with one socket. Returns the proxies to the sandbox. */
+  /** Reserves each port with a dual-stack wildcard socket and returns proxies that target the sandbox. */
   publish(...specs: readonly string[]): readonly PortProxy[];
 }
 

@@ -21,7 +21,7 @@ interface Served extends ProxiedHost {
 
 const openFdCount = () => readdirSync("/proc/self/fd").length;
 
-/** Runs `work` with a service and checks that no descriptor leaks. */
+/** Runs `work` with a proxy service and checks for descriptor leaks. */
 async function withService(work: (given: Served) => Promise<void>): Promise<void> {
   await withProxiedHost(async (given) => {
     const before = openFdCount();
@@ -36,7 +36,7 @@ async function withService(work: (given: Served) => Promise<void>): Promise<void
   });
 }
 
-/** Returns all data from a connection. */
+/** Reads from a socket until EOF. */
 async function read(socket: Socket): Promise<Buffer> {
   const chunks: Buffer[] = [];
   socket.on("data", (chunk: Buffer) => chunks.push(chunk));
@@ -44,7 +44,7 @@ async function read(socket: Socket): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-/** Returns "end" when the connection has ended properly, or the code of its error. */
+/** Resolves with "end" on a clean close, or else with the socket's error code. */
 async function endOf(socket: Socket): Promise<string> {
   return new Promise((resolve) => {
     socket.on("error", (error: NodeJS.ErrnoException) => resolve(error.code ?? error.message));
@@ -53,7 +53,7 @@ async function endOf(socket: Socket): Promise<string> {
   });
 }
 
-/** Sends a datagram. Returns the answer and its source address. */
+/** Sends a datagram and returns the reply with its source address. */
 async function ask(socket: UdpSocket, text: string, port: number, address: string): Promise<string> {
   const answered = once(socket, "message");
   socket.send(text, port, address);
@@ -61,7 +61,7 @@ async function ask(socket: UdpSocket, text: string, port: number, address: strin
   return `${message} from ${from.address}:${from.port}`;
 }
 
-/** Answers each datagram with the same text in upper case. */
+/** Starts a UDP server that echoes each datagram in uppercase. */
 async function serveUdp(given: ProxiedHost, port: number): Promise<UdpSocket> {
   const server = await bindUdp(given.sandbox, sandboxAddress, port);
   server.on("message", (message, from) =>
@@ -70,7 +70,7 @@ async function serveUdp(given: ProxiedHost, port: number): Promise<UdpSocket> {
   return server;
 }
 
-test("TCP clients reach a sandbox with only IPv4 through every address of the host", async () => {
+test("proxies TCP from every host address to an IPv4-only sandbox", async () => {
   await withService(async (given) => {
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
     await given.service.serve(given.publish("8080:80"));
@@ -86,7 +86,7 @@ test("TCP clients reach a sandbox with only IPv4 through every address of the ho
   });
 });
 
-test("a socket of both families can have different targets for IPv4 and IPv6 clients", async () => {
+test("a dual-stack socket can route IPv4 and IPv6 clients to different targets", async () => {
   await withService(async (given) => {
     const servers = await Promise.all(
       [80, 81].map((port) =>
@@ -120,7 +120,7 @@ test("a socket of both families can have different targets for IPv4 and IPv6 cli
   });
 });
 
-test("a connection made before the proxy started is served", async () => {
+test("serves a connection that was opened before the proxy started", async () => {
   await withService(async (given) => {
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
     const proxies = given.publish("8080:80");
@@ -132,7 +132,7 @@ test("a connection made before the proxy started is served", async () => {
   });
 });
 
-test("a large transfer arrives complete both ways, and a slow reader stops the writer", async () => {
+test("forwards a large transfer intact in both directions and applies backpressure", async () => {
   await withService(async (given) => {
     const accepted: Socket[] = [];
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket), {
@@ -148,9 +148,9 @@ test("a large transfer arrives complete both ways, and a slow reader stops the w
       client.write(block);
     }
     client.end();
-    // The kernel buffers a few MB on both sides, see net.ipv4.tcp_rmem and tcp_wmem.
+    // The kernel buffers a few MB on each side (see net.ipv4.tcp_rmem and tcp_wmem).
     let passed = -1;
-    await until("the proxy forwards no more data", async () => {
+    await until("the proxy stops forwarding", async () => {
       const { counters } = await given.service.stats();
       const hasStopped = counters.bytesIn === passed && counters.bytesIn > 0;
       passed = counters.bytesIn;
@@ -180,14 +180,14 @@ test("a large transfer arrives complete both ways, and a slow reader stops the w
   });
 });
 
-test("either side can end its half of a connection first", async () => {
+test("supports TCP half-close from either side", async () => {
   await withService(async (given) => {
     const accepted: Socket[] = [];
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket));
     await given.service.serve(given.publish("8080:80"));
     for (const first of ["client", "server"]) {
       const client = connectTcp(given.host, "::1", 8080);
-      await until("the target has accepted", () => accepted.length > 0);
+      await until("the target accepts the connection", () => accepted.length > 0);
       const socket = accepted.pop();
       assert.ok(socket !== undefined);
       const [early, late] = first === "client" ? [client, socket] : [socket, client];
@@ -203,7 +203,7 @@ test("either side can end its half of a connection first", async () => {
   });
 });
 
-test("a refusal by the target and a reset by either side are passed on", async () => {
+test("propagates a refused connection and resets from either side", async () => {
   await withService(async (given) => {
     await given.service.serve(given.publish("8080:80"));
     const refused = connectTcp(given.host, "::1", 8080);
@@ -212,7 +212,7 @@ test("a refusal by the target and a reset by either side are passed on", async (
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket));
     const connect = async () => {
       const client = connectTcp(given.host, "::1", 8080);
-      await until("the target has accepted", () => accepted.length > 0);
+      await until("the target accepts the connection", () => accepted.length > 0);
       const socket = accepted.pop();
       assert.ok(socket !== undefined);
       return { client, socket };
@@ -233,7 +233,7 @@ test("data sent before a reset still arrives", async () => {
   await withService(async (given) => {
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
-      socket.end("goodbye", () => socket.destroy()); // the client's data was not read, so the kernel sends a reset
+      socket.end("goodbye", () => socket.destroy()); // unread client data makes the kernel send a reset
     });
     await given.service.serve(given.publish("8080:80"));
     const client = connectTcp(given.host, "::1", 8080);
@@ -244,7 +244,7 @@ test("data sent before a reset still arrives", async () => {
   });
 });
 
-test("UDP answers come from the address that the client used", async () => {
+test("sends UDP replies from the address that the client sent to", async () => {
   await withService(async (given) => {
     const server = await serveUdp(given, 53);
     await given.service.serve(given.publish("5353:53/udp"));
@@ -269,7 +269,7 @@ test("UDP answers come from the address that the client used", async () => {
   });
 });
 
-test("UDP answers to a broadcast or multicast come from an address of the link", async () => {
+test("replies to UDP broadcast and multicast from the interface's address", async () => {
   await withService(async (given) => {
     const { host, sandbox, service } = given;
     host.exec("ip", "address", "add", "fe80::1/64", "dev", "v0", "nodad");
@@ -286,7 +286,7 @@ test("UDP answers to a broadcast or multicast come from an address of the link",
   });
 });
 
-test("a UDP client can use two addresses of the host at once", async () => {
+test("keeps separate UDP sessions when one client uses two host addresses", async () => {
   await withService(async (given) => {
     const server = await serveUdp(given, 53);
     await given.service.serve(given.publish("5353:53/udp"));
@@ -299,7 +299,7 @@ test("a UDP client can use two addresses of the host at once", async () => {
   });
 });
 
-test("datagrams of all sizes are forwarded, including empty ones", async () => {
+test("forwards datagrams of all sizes, including empty ones", async () => {
   await withService(async (given) => {
     const server = await bindUdp(given.sandbox, sandboxAddress, 53);
     server.on("message", (message, from) => server.send(message, from.port, from.address));
@@ -316,13 +316,13 @@ test("datagrams of all sizes are forwarded, including empty ones", async () => {
   });
 });
 
-test("a refusal by a UDP target ends the session, and the next datagram starts a new one", async () => {
+test("closes a UDP session on port unreachable and opens a new one for the next datagram", async () => {
   await withService(async (given) => {
     await given.service.serve(given.publish("5353:53/udp"));
     const client = await bindUdp(given.host, "::1");
     client.send("nobody there", 5353, "::1");
     await until(
-      "the refusal is counted",
+      "the session failure is counted",
       async () => (await given.service.stats()).counters.sessionFailures === 1,
     );
     assert.equal((await given.service.stats()).openSessions, 0);
@@ -332,7 +332,7 @@ test("a refusal by a UDP target ends the session, and the next datagram starts a
   });
 });
 
-test("stop ends only the connections of that port, and the port can be reserved and served again", async () => {
+test("stop closes only the given port's connections, and the port can be published again", async () => {
   await withService(async (given) => {
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
@@ -368,7 +368,7 @@ test("stop ends only the connections of that port, and the port can be reserved 
   });
 });
 
-test("serve starts all proxies or none, and refuses duplicate ids", async () => {
+test("serve is all-or-nothing and rejects duplicate IDs", async () => {
   await withService(async (given) => {
     const [first, ...rest] = given.publish("8080:80", "8081:80", "5353:53/udp");
     assert.ok(first !== undefined);
@@ -402,7 +402,7 @@ test("serve starts all proxies or none, and refuses duplicate ids", async () => 
   });
 });
 
-test("ProxyService passes the compliance test of PortProxies", async () => {
+test("ProxyService passes the PortProxies compliance test", async () => {
   await withProxiedHost(async (given) => {
     const before = openFdCount();
     await checkPortProxies(
@@ -414,7 +414,7 @@ test("ProxyService passes the compliance test of PortProxies", async () => {
   });
 });
 
-test("a thousand ports can be served at once", async () => {
+test("serves 1,000 ports concurrently", async () => {
   await withService(async (given) => {
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
     const proxies = given.publish(...Array.from({ length: 1000 }, () => "80"));
@@ -430,7 +430,7 @@ test("a thousand ports can be served at once", async () => {
   });
 });
 
-test("close ends all connections, and later calls fail", async () => {
+test("close resets all connections and rejects later calls", async () => {
   await withService(async (given) => {
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
@@ -452,7 +452,7 @@ test("close ends all connections, and later calls fail", async () => {
   });
 });
 
-test("a crash of the worker emits a failure, leaks no descriptor, and keeps the ports reserved", async () => {
+test("a worker crash emits a failure, leaks no descriptors, and keeps the ports reserved", async () => {
   await withProxiedHost(async (given) => {
     const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});

@@ -7,7 +7,7 @@ function proxy(id: string): PortProxy {
   return { id, protocol: "tcp", fd: 1 << 25, target: parseAddress("10.0.0.2"), targetPort: 80 };
 }
 
-/** Returns proxies with services in memory, which the test can crash. */
+/** Creates a RestartingProxies backed by in-memory services that the test can crash. */
 function restartingProxies() {
   const started: MemoryPortProxies[] = [];
   const refusals: Error[] = [];
@@ -24,7 +24,7 @@ function restartingProxies() {
   return { proxies, started, refusals, failures, served };
 }
 
-test("no service is started before the first port must be served", async () => {
+test("starts the proxy service lazily on the first serve call", async () => {
   const { proxies, started, served } = restartingProxies();
   await proxies.stop(["a"]);
   assert.equal((await proxies.stats()).ports, 0);
@@ -38,7 +38,7 @@ test("no service is started before the first port must be served", async () => {
   await proxies.close();
 });
 
-test("prestart starts a single service, and serve repeats a failed start", async () => {
+test("prestart starts at most one service, and a failed start is retried", async () => {
   const { proxies, started, refusals, served } = restartingProxies();
   refusals.push(new Error("no thread"));
   proxies.prestart();
@@ -54,7 +54,7 @@ test("prestart starts a single service, and serve repeats a failed start", async
   proxies.prestart();
 });
 
-test("after a crash, a new service serves the same ports", async () => {
+test("restarts a crashed proxy service with the same ports", async () => {
   const { proxies, started, failures, served } = restartingProxies();
   await proxies.serve([proxy("a"), proxy("b")]);
   await proxies.stop(["a"]);
@@ -66,7 +66,7 @@ test("after a crash, a new service serves the same ports", async () => {
   await proxies.close();
 });
 
-test("serve rejects if the service cannot start, and the next call repeats the start", async () => {
+test("serve rejects if the service cannot start, and the next call retries", async () => {
   const { proxies, started, refusals, served } = restartingProxies();
   refusals.push(new Error("no thread"));
   await assert.rejects(proxies.serve([proxy("a")]), /no thread/);
@@ -79,7 +79,7 @@ test("serve rejects if the service cannot start, and the next call repeats the s
   await proxies.close();
 });
 
-test("a refused request is not repeated after a crash", async () => {
+test("does not replay a rejected request after a crash", async () => {
   const { proxies, started, served } = restartingProxies();
   await proxies.serve([proxy("a")]);
   await assert.rejects(proxies.serve([proxy("b"), proxy("a")]), (error) =>
@@ -92,7 +92,7 @@ test("a refused request is not repeated after a crash", async () => {
   await assert.rejects(proxies.serve([proxy("b")]), (error) => isWeftError(error, "CONTROLLER_CLOSED"));
 });
 
-test("concurrent requests are handled in order, and each has its own result", async () => {
+test("handles concurrent requests in order and settles each independently", async () => {
   const { proxies, started, served } = restartingProxies();
   const asked = await Promise.allSettled([
     proxies.serve([proxy("a")]),
@@ -108,11 +108,11 @@ test("concurrent requests are handled in order, and each has its own result", as
   started[0]?.crash();
   await proxies.stop([]);
   assert.equal(started.length, 2);
-  assert.deepEqual(served(), ["a", "d"], "after a crash too");
+  assert.deepEqual(served(), ["a", "d"], "the same ports are served after a crash");
   await proxies.close();
 });
 
-test("requests that a crash interrupts are repeated with the next service", async () => {
+test("retries requests interrupted by a crash on the new service", async () => {
   const services: CrashingProxies[] = [];
   const proxies = new RestartingProxies(async () => {
     const service = new CrashingProxies(services.length === 0);
@@ -128,7 +128,7 @@ test("requests that a crash interrupts are repeated with the next service", asyn
   await proxies.close();
 });
 
-/** If `isSilent`, it answers no request and rejects them all when it crashes. */
+/** If `isSilent` is set, serve calls hang until crash() rejects them. */
 class CrashingProxies extends MemoryPortProxies {
   readonly asked: Promise<void>;
   readonly #isSilent: boolean;

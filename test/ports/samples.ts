@@ -4,12 +4,11 @@ import type { HostPort, PortSpec } from "../../src/ports/index.ts";
 import { portProtocols } from "../../src/ports/port-protocol.ts";
 import { parsePortSpec } from "../../src/ports/port-spec.ts";
 
-/** Parses addresses. */
 export function addresses(...texts: readonly string[]): readonly IpAddress[] {
   return texts.map(parseAddress);
 }
 
-/** Parses a text that stands for a single port. */
+/** Parses a port spec that must describe exactly one port. */
 export function specOf(text: string): PortSpec {
   const [spec, ...more] = parsePortSpec(text);
   if (spec === undefined || more.length > 0) throw new Error(`${text} is not one port`);
@@ -32,7 +31,7 @@ const anyHostAddress = fc
   .map(addressFromBytes)
   .filter((address) => !address.startsWith("::ffff:") && !(address.includes(":") && isLinkLocal(address)));
 
-/** Generates all kinds of port specs. */
+/** Generates arbitrary port specs. */
 export const anySpec: fc.Arbitrary<PortSpec> = fc
   .record(
     {
@@ -45,4 +44,4 @@ export const anySpec: fc.Arbitrary<PortSpec> = fc
     },
     { requiredKeys: ["protocol", "port"] },
   )
-  .map((spec) => ({ ...spec })); // fast-check creates objects without a prototype;
+  .map((spec) => ({ ...spec })); // fast-check creates null-prototype objects

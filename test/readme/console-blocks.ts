@@ -1,17 +1,17 @@
-/** A line that somebody types, with what it is shown to print. */
+/** A shell command from the documentation, with its expected output. */
 export interface TypedLine {
-  /** Who types it: the word before the `$`; empty for the host. */
+  /** The machine to run on, taken from the name before the `$` prompt. Empty for the host. */
   readonly where: string;
   readonly command: string;
-  /** `…` in a line stands for any text, alone on one for any lines. */
+  /** Expected output. `…` matches any text within a line, or one or more lines if it stands alone. */
   readonly printed: readonly string[];
-  /** Its number in the file, from 1. */
+  /** The 1-based line number in the file. */
   readonly lineNumber: number;
 }
 
 /**
- * The lines that a Markdown text shows to be typed: those behind `$ ` or `NAME$ ` in its `console` blocks, with the
- * lines that follow a backslash.
+ * Extracts the commands after `$ ` or `NAME$ ` prompts from a Markdown document's `console` blocks, including
+ * backslash continuation lines.
  */
 export function typedLines(markdown: string): readonly TypedLine[] {
   const found: { where: string; command: string; printed: string[]; lineNumber: number }[] = [];
@@ -33,7 +33,7 @@ export function typedLines(markdown: string): readonly TypedLine[] {
   return found;
 }
 
-/** The expression that what a line prints has to match; how wide a blank is, and what blanks a line ends with, does not count. */
+/** Compiles expected output into a regex, ignoring trailing spaces and the length of space runs. */
 export function patternOf(printed: readonly string[]): RegExp {
   const lines = printed.map((line) => {
     if (line === "…") return "(?:.*\n)+";

@@ -3,30 +3,30 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { TestNetns } from "../netns-fixture.ts";
 
-/** Behind what a line printed, before its status. No text of people has it. */
+/** Separates a command's output from its exit code. Never appears in normal output. */
 const marker = "\u0001ended\u0001";
 
-/** A shell in a namespace that somebody types at; standard error comes with standard output. */
+/** A persistent shell in a network namespace, with stderr merged into stdout. */
 export class ConsoleSession {
   readonly #shell: ChildProcess;
   readonly #lines: AsyncIterator<string>;
 
-  /** `prepare` is run first, by sh; `env` is all of the shell's environment. */
+  /** `prepare` runs under sh before the shell starts. `env` is the shell's entire environment. */
   constructor(
     netns: TestNetns,
     init: { readonly cwd: string; readonly env: NodeJS.ProcessEnv; readonly prepare?: string },
   ) {
     const { cwd, env, prepare = "true" } = init;
-    // A mount namespace of its own: what is mounted in it is nobody else's, and gone with it.
+    // A private mount namespace isolates the shell's mounts and cleans them up on exit.
     const args = ["--mount", "sh", "-c", `${prepare} && exec bash --norc --noprofile -s 2>&1`];
     this.#shell = netns.start("unshare", args, { cwd, env, stdio: ["pipe", "pipe", "inherit"] });
     if (this.#shell.stdout === null) throw new Error("a shell without a pipe");
     this.#lines = createInterface({ input: this.#shell.stdout })[Symbol.asyncIterator]();
   }
 
-  /** Types a line; gives its status and what it printed. Throws when the shell has ended. */
+  /** Runs a command and returns its exit code and output. Throws if the shell has exited. */
   async type(command: string): Promise<{ readonly status: number; readonly printed: string }> {
-    // The command reads nothing of what is typed to the shell behind it.
+    // Redirect stdin so that the command can't consume input meant for the shell.
     this.#shell.stdin?.write(`{ ${command}\n} < /dev/null; printf '${marker}%s\\n' "$?"\n`);
     let printed = "";
     for (;;) {
@@ -44,7 +44,7 @@ export class ConsoleSession {
     }
   }
 
-  /** Ends the shell. */
+  /** Closes stdin and waits for the shell to exit. */
   async close(): Promise<void> {
     if (this.#shell.exitCode !== null || this.#shell.signalCode !== null) return;
     const closed = once(this.#shell, "close");

@@ -10,18 +10,18 @@ const docs = readdirSync(path.join(root, "docs"), { recursive: true, encoding: "
   .filter(isPage)
   .map((page) => path.join("docs", page));
 
-/** Returns the files that a page links to, as paths in the repository. */
+/** Returns a page's link targets as repository-relative paths. */
 function linksOf(page: string): readonly string[] {
   const links = readFileSync(path.join(root, page), "utf8").matchAll(/\]\((?!https?:)([^)#\s]+)[^)\s]*\)/g);
   return [...links].map(([, target = ""]) => path.join(path.dirname(page), target));
 }
 
-test("each link of the documentation leads to a file", () => {
+test("every relative link in the docs points to an existing file", () => {
   for (const page of [...readdirSync(root).filter(isPage), ...docs])
     for (const target of linksOf(page)) assert.ok(existsSync(path.join(root, target)), `${page}: ${target}`);
 });
 
-test("the index of the documentation names each page", () => {
+test("the docs index links to every page", () => {
   const named = ["docs/README.md", ...linksOf("docs/README.md")];
   const missing = docs.filter((page) => !named.includes(page));
   assert.deepEqual(missing, []);

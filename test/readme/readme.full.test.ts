@@ -8,7 +8,7 @@ import { patternOf, type TypedLine, typedLines } from "./console-blocks.ts";
 import type { ConsoleSession } from "./console-session.ts";
 import { withHost } from "./typing-host.ts";
 
-test("typed lines are those of console blocks, with what they print", () => {
+test("extracts commands and expected output from console blocks only", () => {
   const text =
     "$ not typed\n```console\n$ a b\n…\nx … y\nother$ c \\\n  d\nz\n```\n\n    $ nor this\n```sh\n$ nor that\n```\n";
   assert.deepEqual(typedLines(text), [
@@ -17,7 +17,7 @@ test("typed lines are those of console blocks, with what they print", () => {
   ]);
 });
 
-test("an ellipsis stands for any text, and for any lines", () => {
+test("an ellipsis in expected output matches any text or lines", () => {
   const pattern = patternOf(["a … (b)", "…", "end"]);
   assert.match("a 1 2 (b)\nx\ny\nend\n", pattern);
   for (const other of ["a 1 (b)\nend\n", "a 1 b\nx\nend\n", "a 1 (b)\nx\nend\nmore\n"])
@@ -25,7 +25,7 @@ test("an ellipsis stands for any text, and for any lines", () => {
   assert.match("", patternOf([]));
 });
 
-/** Links and rules of weft's, or anybody's. */
+/** Lists the interfaces and nftables rules left on a host, no matter who created them. */
 function leftOn(host: TestNetns): string {
   const links = host.exec("ip", "-o", "link").split("\n");
   const others = links.filter((line) => line !== "" && !/^\d+: (lo|up0)[:@]/.test(line));
@@ -38,7 +38,7 @@ function documentOf(name: string): string {
 
 type Session = Pick<ConsoleSession, "type">;
 
-/** Types what a document shows, one line after the other, and compares what it prints. */
+/** Runs a document's commands in order and checks their output. */
 async function typeAll(
   name: string,
   sessions: Readonly<Record<string, Session>>,
@@ -47,39 +47,39 @@ async function typeAll(
   assert.notEqual(lines.length, 0);
   for (const { where, command, printed, lineNumber } of lines) {
     const session = sessions[where];
-    assert.ok(session !== undefined, `${name}:${lineNumber}: nobody is ${where}`);
+    assert.ok(session !== undefined, `${name}:${lineNumber}: unknown machine ${where}`);
     const outcome = await session.type(command);
     const told = `${name}:${lineNumber}: ${command}\n${outcome.printed}`;
-    // What is refused is shown too.
+    // A command must fail if and only if the document shows an error for it.
     assert.equal(outcome.status !== 0, printed[0]?.startsWith("weft: ") === true, told);
     assert.match(outcome.printed, patternOf(printed), told);
   }
   return lines;
 }
 
-test("the README's lines do what it shows, typed one after the other", () =>
+test("the README examples produce the documented output", () =>
   withHost(async (sessions, host) => {
     const lines = await typeAll("README.md", sessions);
     assert.ok(lines.some(({ where }) => where === "other"));
     assert.equal(leftOn(host), "");
   }));
 
-test("the lines of docs/reference/cli.md do what it shows, typed one after the other", () =>
+test("the examples in docs/reference/cli.md produce the documented output", () =>
   withHost(async (sessions) => {
     await typeAll("docs/reference/cli.md", sessions);
   }));
 
-test("the lines of docs/guides/lab.md do what it shows, typed one after the other", () =>
+test("the examples in docs/guides/lab.md produce the documented output", () =>
   withHost(async (sessions) => {
     await typeAll("docs/guides/lab.md", sessions);
   }));
 
-test("the lines of docs/guides/policy.md do what it shows, typed one after the other", () =>
+test("the examples in docs/guides/policy.md produce the documented output", () =>
   withHost(async (sessions) => {
     await typeAll("docs/guides/policy.md", sessions);
   }));
 
-/** Types on a node of the lab. `WEFT-1-…` stands for the join token that a node has printed last. */
+/** Returns a session on a lab node. Replaces `WEFT-1-…` with the most recently printed join token. */
 function sessionOn(node: string, host: Session, last: { token: string }): Session {
   return {
     type: async (command) => {
@@ -97,7 +97,7 @@ for (const [page, lab] of [
   ["docs/guides/managers.md", "weft lab up"],
   ["docs/guides/troubleshooting.md", "weft lab up"],
 ] as const)
-  test(`the lines of ${page} do what it shows, typed on the nodes of a lab`, () =>
+  test(`the examples in ${page} produce the documented output on lab nodes`, () =>
     withHost(async ({ "": host }) => {
       assert.equal((await host?.type(lab))?.status, 0);
       assert.ok(host !== undefined);
@@ -107,14 +107,14 @@ for (const [page, lab] of [
     }));
 
 for (const name of ["docs/reference/api.md", "docs/guides/daemon.md"]) {
-  test(`the lines of ${name} do what it shows, where a daemon runs`, () =>
+  test(`the examples in ${name} produce the documented output with a running daemon`, () =>
     withHost(async (sessions) => {
       assert.equal((await sessions[""]?.type("weft up"))?.status, 0);
       await typeAll(name, sessions);
     }));
 }
 
-test("docs/guides/daemon.md names every metric of weft's own, and no other", () =>
+test("docs/guides/daemon.md lists exactly the weft-specific metrics", () =>
   withHost(async (sessions) => {
     const shell = sessions[""];
     for (const command of ["weft up", "weft run -d --name web -p 8080:80 --rootfs / busybox httpd -f"])

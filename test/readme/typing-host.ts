@@ -5,7 +5,7 @@ import { weftProgram } from "../cli/weft-program.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { ConsoleSession } from "./console-session.ts";
 
-/** The host and another machine, with a wire between them. */
+/** Connects the host to a second machine with a veth pair. */
 function connect(host: TestNetns, other: TestNetns): void {
   host.exec("ip", "link", "set", "lo", "up");
   host.exec("ip", "link", "add", "up0", "type", "veth", "peer", "name", "wire0", "netns", other.path);
@@ -15,7 +15,7 @@ function connect(host: TestNetns, other: TestNetns): void {
   other.exec("ip", "link", "set", "wire0", "up");
 }
 
-/** A host with weft's usual folders and `weft` on its PATH, and another machine beside it, with somebody at each. */
+/** Runs `work` with one shell on a host that has `weft` on its PATH and one on a neighboring machine. */
 export async function withHost(
   work: (sessions: Readonly<Record<string, ConsoleSession>>, host: TestNetns) => Promise<void>,
 ): Promise<void> {
@@ -27,7 +27,7 @@ export async function withHost(
     const weft = path.join(bin, "weft");
     writeFileSync(weft, `#!/bin/sh\nexec '${process.execPath}' '${weftProgram}' "$@"\n`, { mode: 0o755 });
     const init = { cwd: folder, env: { PATH: `${bin}:${process.env.PATH}`, HOME: folder } };
-    // The folders that weft has on every host are this host's own.
+    // Give the host private versions of weft's default directories.
     const prepare = "mount -t tmpfs none /run && mount -t tmpfs none /var/lib";
     const sessions = {
       "": new ConsoleSession(host, { ...init, prepare }),

@@ -39,8 +39,8 @@ class SlowHandler implements HeldHandler {
 }
 
 /**
- * Returns a reconciler that logs its steps. `held` decides when the first handler has acquired its object; it gets a
- * promise that resolves when the nftables element is written.
+ * Creates a reconciler that logs its steps. `held` controls when the slow handler finishes acquiring. It
+ * receives a promise that resolves when the nftables element is written.
  */
 function slowWorld(held: (written: Promise<void>) => Promise<void>) {
   const log: string[] = [];
@@ -62,7 +62,7 @@ const plan = new Map([
   ["box", wanted(held("ports", { type: "slow" }), table(), element("one"), held("name", { type: "name" }))],
 ]);
 
-test("rules are written while a held object is being acquired, and names wait for both", async () => {
+test("writes rules while a held object is being acquired, and registers names after both", async () => {
   const taken = gate();
   const { log, reconciler, written } = slowWorld(() => taken.opened);
   const change = reconciler.change(plan);
@@ -73,7 +73,7 @@ test("rules are written while a held object is being acquired, and names wait fo
   assert.deepEqual(log.slice(3), ["acquire ports", "begin name", "acquire name"]);
 });
 
-test("held objects of the same rank are acquired at the same time, and those of a higher rank afterwards", async () => {
+test("acquires held objects concurrently within a rank and sequentially across ranks", async () => {
   const taken = gate();
   const { log, reconciler } = slowWorld(() => taken.opened);
   const things = [held("a", { type: "slow" }), held("b", { type: "slow" }), held("n", { type: "name" })];
@@ -86,13 +86,13 @@ test("held objects of the same rank are acquired at the same time, and those of 
   assert.deepEqual(log.slice(2), rest);
 });
 
-test("no rule is written when an acquisition fails immediately", async () => {
+test("writes no rules if acquiring a held object fails immediately", async () => {
   const { log, reconciler } = slowWorld(() => Promise.reject(new Error("taken")));
   await assert.rejects(reconciler.change(plan), /taken/);
   assert.deepEqual(log, ["begin ports"]);
 });
 
-test("an acquisition that fails while the rules are written undoes the rules", async () => {
+test("rolls back the rules if a concurrent acquisition fails", async () => {
   const { log, kernel, reconciler } = slowWorld(async (written) => {
     await written;
     throw new Error("no thread");
@@ -107,7 +107,7 @@ test("an acquisition that fails while the rules are written undoes the rules", a
   ]);
 });
 
-test("a held object is released when the kernel refuses the rules", async () => {
+test("releases a held object if the kernel rejects the rules", async () => {
   const refused = gate();
   const { log, kernel, reconciler } = slowWorld(() => refused.opened);
   const error = refusal();

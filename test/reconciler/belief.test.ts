@@ -32,13 +32,13 @@ const beliefOf = (...objects: readonly PlannedObject[]) => {
 const remaining = (belief: Belief) => [...belief.identities()];
 const identities = (...objects: readonly PlannedObject[]) => objects.map(identityOfPlanned);
 
-test("removing an object removes everything in it, at any depth", () => {
+test("removing an object recursively removes its contents", () => {
   const belief = beliefOf(netns(), table(sandbox), element("a", sandbox), bridge(), table());
   belief.remove(netnsIdentityOf(sandbox));
   assert.deepEqual(remaining(belief), identities(bridge(), table()));
 });
 
-test("removing a veth pair removes the objects on its other end", () => {
+test("removing a veth pair removes the objects on its peer interface", () => {
   const far = linkIdentity(sandbox, "eth0");
   const belief = beliefOf(
     netns(),
@@ -61,7 +61,7 @@ test("removing the namespace of either end removes the veth pair", () => {
   assert.deepEqual(remaining(belief), []);
 });
 
-test("a route that moved to another link is not removed with its former link", () => {
+test("keeps a route that moved to another link when its old link is removed", () => {
   const first = veth("veth0", "eth0");
   const second = veth("veth1", "eth1");
   const belief = beliefOf(netns(), first, second, route("eth0", "10.0.0.1"));
@@ -72,7 +72,7 @@ test("a route that moved to another link is not removed with its former link", (
   assert.deepEqual(remaining(belief), identities(netns()));
 });
 
-test("a held object stays when its container is removed", () => {
+test("keeps a held object when its namespace is removed", () => {
   const socket = held("socket", { within: [netnsIdentityOf(sandbox)] });
   const belief = beliefOf(netns(), socket);
   belief.remove(netnsIdentityOf(sandbox));

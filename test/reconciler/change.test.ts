@@ -74,7 +74,7 @@ async function whole(world: World): Promise<void> {
   );
 }
 
-test("a change creates the wanted objects, and repeating it does nothing", async () => {
+test("a change creates the desired objects and is idempotent", async () => {
   const world = newWorld();
   await whole(world);
   assertObjects(world, ...kernelObjects(network, endpoint, box));
@@ -85,7 +85,7 @@ test("a change creates the wanted objects, and repeating it does nothing", async
   assert.equal(world.things.log.length, 2);
 });
 
-test("a conflict with another owner is refused before anything is done", async () => {
+test("rejects a conflict with another owner before touching the kernel", async () => {
   const world = newWorld();
   await whole(world);
   operations(world);
@@ -97,7 +97,7 @@ test("a conflict with another owner is refused before anything is done", async (
   assert.deepEqual(world.reconciler.desired.wantedBy("other"), []);
 });
 
-test("a change that fails at any step is undone completely, and the error is thrown", async () => {
+test("rolls back completely and rethrows if any step of a change fails", async () => {
   const changed = new Map([
     ["box", box],
     ["endpoint", endpoint],
@@ -133,7 +133,7 @@ test("a change that fails at any step is undone completely, and the error is thr
   }
 });
 
-test("a held object that cannot be acquired fails the change, and nothing of the change remains", async () => {
+test("rolls back a change if a held object cannot be acquired", async () => {
   const world = newWorld();
   world.things.refuses.add("acquire name {}");
   await world.reconciler.change(new Map([["network", network]]));
@@ -151,7 +151,7 @@ test("a held object that cannot be acquired fails the change, and nothing of the
   assert.deepEqual(world.things.log, ["acquire dns {}", "release dns {}"]);
 });
 
-test("a held object whose change fails is acquired again with its former value", async () => {
+test("reacquires a held object with its previous value if updating it fails", async () => {
   const world = newWorld();
   const plan = (port: number) => new Map([["a", wanted(held("dns", { spec: { port } }))]]);
   await world.reconciler.change(plan(1));
@@ -166,7 +166,7 @@ test("a held object whose change fails is acquired again with its former value",
   assert.deepEqual(world.things.log, ['release dns {"port":1}', 'acquire dns {"port":3}']);
 });
 
-test("when a kernel request fails as a whole, the host is read again and the change is undone", async () => {
+test("rereads kernel state and rolls back when an entire batch fails", async () => {
   class Breaking extends MemoryKernel {
     breaksAfter: number | undefined;
     override async apply(list: Parameters<MemoryKernel["apply"]>[0]) {
@@ -221,7 +221,7 @@ test("one change can move an interface name from one owner to another", async ()
   assertObjects(world, ...kernelObjects(box), veth("vethb"), up("eth0", sandbox));
 });
 
-test("a default route survives the removal of the interface that it moved away from", async () => {
+test("keeps a default route that moved to a new interface when the old one is removed", async () => {
   const world = newWorld();
   const pair = (n: number) =>
     wanted(
@@ -251,7 +251,7 @@ test("a default route survives the removal of the interface that it moved away f
   assert.deepEqual(operations(world), [`delete ${identityOf(route("eth1", "10.1.0.1"))}`]);
 });
 
-test("effects run once, after their change, and not when the change fails", async () => {
+test("runs effects once after a successful change and never after a failed one", async () => {
   const world = newWorld();
   const plan = endpoint.map((one) =>
     one.object.kind === "up" && one.object.netns === sandbox ? { ...one, effects: [announce] } : one,
@@ -272,9 +272,9 @@ test("effects run once, after their change, and not when the change fails", asyn
   assert.deepEqual(world.kernel.effects, [announce]);
 });
 
-test("an effect that fails is reported and does not fail the change", async () => {
+test("reports a failed effect without failing the change", async () => {
   const world = newWorld();
-  const errors = [refusal(), refusal(19), undefined]; // the second is ENODEV: the link has been deleted meanwhile
+  const errors = [refusal(), refusal(19), undefined]; // 19 is ENODEV: the link was deleted concurrently
   world.kernel.run = async () => errors;
   const plan = ["br0", "br1", "br2"].map((link) => ({
     object: bridge(link),
@@ -286,7 +286,7 @@ test("an effect that fails is reported and does not fail the change", async () =
   ]);
 });
 
-test("a kernel request that fails as a whole fails all effects, but not the change", async () => {
+test("reports every effect in a failed batch without failing the change", async () => {
   const world = newWorld();
   const broken = new Error("broken off");
   world.kernel.run = () => Promise.reject(broken);
@@ -298,7 +298,7 @@ test("a kernel request that fails as a whole fails all effects, but not the chan
   );
 });
 
-test("plan() returns the steps and runs none of them", async () => {
+test("plan() returns the steps without running them", async () => {
   const world = newWorld();
   await world.reconciler.change(new Map([["network", network]]));
   operations(world);

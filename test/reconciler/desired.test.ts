@@ -17,7 +17,7 @@ const announce = (address: string): Effect => ({
 const make = (desired: Desired, changes: Changes) => desired.accept(desired.propose(changes));
 const br0 = identityOf(bridge());
 
-test("an object is wanted as long as it has an owner", () => {
+test("keeps an object in the desired state as long as it has an owner", () => {
   const desired = new Desired();
   make(
     desired,
@@ -34,7 +34,7 @@ test("an object is wanted as long as it has an owner", () => {
   assert.deepEqual([...desired.identities(), ...desired.owners()], []);
 });
 
-test("two owners that want different values of an object are a conflict, and nothing changes", () => {
+test("rejects conflicting values from two owners and leaves the desired state unchanged", () => {
   const desired = new Desired();
   make(desired, new Map([["a", wanted(bridge("br0", { mtu: 1400 }))]]));
   const refused = (error: unknown) =>
@@ -49,7 +49,7 @@ test("two owners that want different values of an object are a conflict, and not
   assert.equal(desired.get(br0)?.owners.size, 2);
 });
 
-test("a proposal changes nothing until it is accepted, and lists all identities that it affects", () => {
+test("a proposal lists the affected objects and has no effect until accepted", () => {
   const desired = new Desired();
   make(desired, new Map([["a", wanted(bridge("br0"), bridge("br1"))]]));
   const proposal = desired.propose(new Map([["a", wanted(bridge("br1"), bridge("br2"))]]));
@@ -61,7 +61,7 @@ test("a proposal changes nothing until it is accepted, and lists all identities 
   assert.equal(proposal.entries.get(br0), undefined);
 });
 
-test("accepting a proposal keeps changes that were accepted after it was computed", () => {
+test("accepting a stale proposal preserves intervening changes", () => {
   const desired = new Desired();
   const slow = desired.propose(new Map([["a", wanted(bridge())]]));
   make(desired, new Map([["b", wanted(bridge())]]));
@@ -76,7 +76,7 @@ test("accepting a proposal keeps changes that were accepted after it was compute
   assert.deepEqual(desired.wantedBy("c"), []);
 });
 
-test("an owner's effects are removed with it, and equal effects of two owners run once", () => {
+test("removes effects with their owner and deduplicates identical effects across owners", () => {
   const desired = new Desired();
   const plan = (address: string) => [
     { object: bridge(), effects: [announce(address)], effectsWhenGone: [announce(address)] },
@@ -97,7 +97,7 @@ test("an owner's effects are removed with it, and equal effects of two owners ru
   assert.deepEqual(desired.get(br0)?.effects, [announce("10.0.0.1")]);
 });
 
-test("undoing a change restores exactly what was wanted before", () => {
+test("undoing a change restores the previous desired state exactly", () => {
   const object: fc.Arbitrary<KernelObject> = fc.constantFrom(bridge("br0"), bridge("br1"), sysctl("k", "1"));
   const plan = fc.uniqueArray(object).map((objects) => wanted(...objects));
   const changes = fc

@@ -64,7 +64,7 @@ function compareAll(found: readonly PlannedObject[], wanted: readonly PlannedObj
 const linesOf = (steps: readonly Step[]) => steps.map(({ step, identity }) => `${step} ${identity}`);
 const line = (step: string, object: PlannedObject) => `${step} ${identityOfPlanned(object)}`;
 
-test("links are created after their parents, and deleted before their namespace", () => {
+test("creates links after their parents and deletes them before their namespace", () => {
   const inside = address("eth0", "10.0.0.2/24", sandbox);
   const objects = [inside, macvlan("bridge", "eth9.10"), vlan(10), adopted("eth9"), netns()];
   const made = [netns(), adopted("eth9"), vlan(10), macvlan("bridge", "eth9.10"), inside];
@@ -92,7 +92,7 @@ test("recreating a VLAN link also recreates the links and addresses on it", () =
   ]);
 });
 
-test("objects that exist with the wanted value need no step", () => {
+test("produces no steps for objects that already match the desired state", () => {
   const objects = [
     bridge("br0", { mtu: 1400 }),
     address("br0", "10.0.0.1/24"),
@@ -104,12 +104,12 @@ test("objects that exist with the wanted value need no step", () => {
   assert.deepEqual([...deletions, ...creations], []);
 });
 
-test("a property that the wanted object leaves undefined may have any value", () => {
+test("ignores properties that the desired object leaves undefined", () => {
   const { deletions, creations } = compareAll([bridge("br0", { mtu: 1400, alias: "x" })], [bridge()]);
   assert.deepEqual([...deletions, ...creations], []);
 });
 
-test("objects in a deleted container need no deletion of their own", () => {
+test("skips deleting objects that are removed with their link or namespace", () => {
   const found = [
     netns(),
     up("lo", sandbox),
@@ -125,7 +125,7 @@ test("objects in a deleted container need no deletion of their own", () => {
   assert.equal(implied.size, 6);
 });
 
-test("a tunnel becomes a port after all rules and IPsec objects exist, and then gets its entries for remote hosts", () => {
+test("attaches a tunnel to its bridge after rules and IPsec are in place, then adds FDB entries", () => {
   const { creations } = compareAll([], [...overlay, ipsecPolicy(), ipsecState(), table()]);
   const tunnel = overlay.filter(({ kind }) => kind === "port");
   const entries = overlay.filter(({ kind }) => kind === "fdb");
@@ -135,7 +135,7 @@ test("a tunnel becomes a port after all rules and IPsec objects exist, and then 
   );
 });
 
-test("entries for remote hosts disappear with the link, the port, or the state of their link", () => {
+test("deletes remote host entries explicitly only if their link remains", () => {
   const [entries, rest] = [overlay.slice(5), overlay.slice(0, 5)];
   assert.deepEqual(linesOf(compareAll(overlay, []).deletions), [
     line("delete", bridge("ov0")),
@@ -147,7 +147,7 @@ test("entries for remote hosts disappear with the link, the port, or the state o
   );
 });
 
-test("an IPsec policy outlasts the links, and its state the policy, so that no packet leaves unencrypted", () => {
+test("deletes links, then IPsec policies, then states, so that no packet leaves unencrypted", () => {
   const objects = [ipsecState(), ipsecPolicy(), ...overlay];
   assert.deepEqual(linesOf(compareAll(objects, []).deletions), [
     line("delete", bridge("ov0")),
@@ -157,13 +157,13 @@ test("an IPsec policy outlasts the links, and its state the policy, so that no p
   ]);
 });
 
-test("a remote endpoint moves to another host by one change in place", () => {
+test("updates the FDB entry in place when a remote endpoint moves to another host", () => {
   const moved = overlay.map((one) => (one.kind === "fdb" && one.destination ? fdb("vx0", "192.0.2.3") : one));
   const { deletions, creations } = compareAll(overlay, moved);
   assert.deepEqual(linesOf([...deletions, ...creations]), [line("change", fdb("vx0", "192.0.2.3"))]);
 });
 
-test("objects on an adopted link are deleted one by one, because the link stays", () => {
+test("deletes objects on an adopted link individually, because the link remains", () => {
   const found = [adopted("eth9"), address("eth9", "10.0.0.1/24"), up("eth9")];
   const { deletions } = compareAll(found, []);
   assert.deepEqual(
@@ -172,7 +172,7 @@ test("objects on an adopted link are deleted one by one, because the link stays"
   );
 });
 
-test("in a namespace that a runtime created, the table is deleted and lo stays up", () => {
+test("deletes the table but leaves lo up in a runtime-created namespace", () => {
   const place = { kind: "netns", netns: sandbox, from: "/proc/7/ns/net" } as const;
   const { deletions } = compareAll([place, up("lo", sandbox), table(sandbox), element("a", sandbox)], []);
   assert.deepEqual(linesOf(deletions), [line("delete", table(sandbox)), line("delete", place)]);
@@ -189,7 +189,7 @@ test("recreating a link recreates all objects on it", () => {
   );
 });
 
-test("rebuilding a table creates its elements again in the same steps", () => {
+test("rebuilding a table also recreates its elements", () => {
   const { deletions, creations } = compareAll(
     [table(), element("a"), element("b")],
     [table("host", "second"), element("b"), element("c")],
@@ -203,7 +203,7 @@ test("rebuilding a table creates its elements again in the same steps", () => {
   );
 });
 
-test("a held object is released before its container is deleted, and acquired again afterwards", () => {
+test("releases a held object before its link is recreated and reacquires it afterward", () => {
   const socket = held("socket", { within: [identityOf(bridge())] });
   const { deletions, creations } = compareAll(
     [bridge("br0", { spec: { type: "unknown" } }), socket],
@@ -213,7 +213,7 @@ test("a held object is released before its container is deleted, and acquired ag
   assert.deepEqual(linesOf(creations), [line("create", bridge()), line("create", socket)]);
 });
 
-test("a route changes its link in place while the former link is deleted", () => {
+test("moves a route to another link in one step when its old link is deleted", () => {
   const found = [netns(), veth("veth0", "eth0"), veth("veth1", "eth1"), route("eth0", "10.0.0.1")];
   const { deletions, creations } = compareAll(found, [
     netns(),
@@ -230,7 +230,7 @@ test("a route changes its link in place while the former link is deleted", () =>
   );
 });
 
-/** Few identities, each with few values, so that random hosts and plans often overlap. */
+/** A small pool of objects and values, so that random actual and desired states often overlap. */
 const choices: readonly (readonly PlannedObject[])[] = [
   [netns()],
   [bridge(), bridge("br0", { mtu: 1400 }), bridge("br0", { spec: { type: "unknown" } })],
@@ -265,7 +265,7 @@ const world = fc
   .tuple(...choices.map((values) => fc.option(fc.constantFrom(...values), { nil: undefined })))
   .map((objects) => withContainers(objects.flatMap((object) => (object === undefined ? [] : [object]))));
 
-/** Removes objects whose containers are missing. No plan and no host contains them. */
+/** Drops objects whose parent is missing, since they can't occur in a real plan or host. */
 function withContainers(objects: readonly PlannedObject[]): readonly PlannedObject[] {
   const existing = new Set<Identity>(objects.map(identityOfPlanned));
   const pair = objects.find((object) => object.kind === "link" && object.spec.type === "veth");
@@ -274,7 +274,7 @@ function withContainers(objects: readonly PlannedObject[]): readonly PlannedObje
   return kept.length === objects.length ? kept : withContainers(kept);
 }
 
-/** Returns the objects that exist after the steps, computed only from the rules of containment. */
+/** Simulates the steps using only the containment rules, and returns the resulting objects. */
 function carryOut(found: readonly PlannedObject[], steps: readonly Step[]): Map<Identity, PlannedObject> {
   const model = new Map(found.map((object) => [identityOfPlanned(object), object]));
   const remove = (identity: Identity) => {
@@ -294,15 +294,15 @@ function carryOut(found: readonly PlannedObject[], steps: readonly Step[]): Map<
         remove(one);
   };
   for (const step of steps) {
-    if (step.step === "create") assert.ok(!model.has(step.identity), `${step.identity} is existing`);
-    else assert.ok(model.has(step.identity), `${step.identity} is gone`);
+    if (step.step === "create") assert.ok(!model.has(step.identity), `${step.identity} already exists`);
+    else assert.ok(model.has(step.identity), `${step.identity} does not exist`);
     if (step.step === "delete" || step.object.kind === "nft-table") remove(step.identity);
     if (step.step !== "delete") model.set(step.identity, step.object);
   }
   return model;
 }
 
-test("running the steps results in exactly the wanted objects, and then no step is left", () => {
+test("applying a diff converges to exactly the desired state", () => {
   fc.assert(
     fc.property(world, world, (found, wanted) => {
       const { deletions, creations } = compareAll(found, wanted);
@@ -319,7 +319,7 @@ test("running the steps results in exactly the wanted objects, and then no step 
   );
 });
 
-test("deletions are in descending order of rank, and creations in ascending order", () => {
+test("orders deletions by descending rank and creations by ascending rank", () => {
   fc.assert(
     fc.property(world, world, (found, wanted) => {
       const { deletions, creations } = compareAll(found, wanted);

@@ -25,7 +25,7 @@ const forgotten = ({ kernel }: World) =>
   kernel.effects.splice(0).map((effect) => (effect.effect === "delete-flows" ? effect.originalPort : 0));
 
 for (const how of ["change", "takeDown"] as const) {
-  test(`${how}: effects run once for each removed object, and not for the others`, async () => {
+  test(`${how}: runs removal effects once, and only for removed objects`, async () => {
     const world = newWorld();
     await world.reconciler.change(owned(1, 2, 3));
     assert.deepEqual(forgotten(world), []);
@@ -35,7 +35,7 @@ for (const how of ["change", "takeDown"] as const) {
     assert.deepEqual(forgotten(world), []);
   });
 
-  test(`${how}: effects run for elements that are removed with their table`, async () => {
+  test(`${how}: runs removal effects for elements deleted with their table`, async () => {
     const world = newWorld();
     await world.reconciler.change(owned(1, 2));
     operations(world);
@@ -46,7 +46,7 @@ for (const how of ["change", "takeDown"] as const) {
   });
 }
 
-test("no effect runs for an object that another owner still wants", async () => {
+test("skips removal effects while an object still has another owner", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   await world.reconciler.change(give("b", portOf(1)));
@@ -58,7 +58,7 @@ test("no effect runs for an object that another owner still wants", async () => 
   assert.deepEqual(forgotten(world), [1]);
 });
 
-test("replacing an object's value runs the effects of the former value", async () => {
+test("replacing an object's value runs the old value's removal effects", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   const object: NftElementObject = { ...element("p1"), element: { key: ["p1"], comment: "elsewhere" } };
@@ -67,14 +67,14 @@ test("replacing an object's value runs the effects of the former value", async (
   assert.deepEqual(forgotten(world), [7, 1]);
 });
 
-test("rebuilding a table runs no effects for elements that are still wanted", async () => {
+test("rebuilding a table skips removal effects for the elements it keeps", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   await world.reconciler.change(give("a", { object: table(hostNetns, "second") }, portOf(1)));
   assert.deepEqual(forgotten(world), []);
 });
 
-test("effects of a background removal run after the object is gone", async () => {
+test("runs removal effects only after a background deletion completes", async () => {
   const world = newWorld();
   const link: Wanted = { object: bridge(), effectsWhenGone: [forget(1)] };
   await world.reconciler.change(give("a", link));
@@ -86,10 +86,10 @@ test("effects of a background removal run after the object is gone", async () =>
   await world.reconciler.change(give("a", link));
   void world.reconciler.takeDown(give("a"));
   await world.reconciler.close();
-  assert.deepEqual(forgotten(world), [1], "also when the reconciler is closed meanwhile");
+  assert.deepEqual(forgotten(world), [1], "effects run even if the reconciler closes during the deletion");
 });
 
-test("no effect runs for an object that could not be deleted, nor for objects that a failed change would have removed", async () => {
+test("skips removal effects for objects that survive a failed deletion or a rollback", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1, 2));
   refusing(world, ({ op, object }) => op === "delete" && identityOf(object) === identityOf(element("p1")));
@@ -103,5 +103,5 @@ test("no effect runs for an object that could not be deleted, nor for objects th
   const last: Wanted = { object: { ...sysctl("k", "1"), opensTraffic: true } };
   const changes = new Map([...owned(4), ...give("b", last)]);
   await assert.rejects(world.reconciler.change(changes));
-  assert.deepEqual(forgotten(world), [4], "only the element that the failed change had created was removed");
+  assert.deepEqual(forgotten(world), [4], "the rollback removed only the newly created element");
 });

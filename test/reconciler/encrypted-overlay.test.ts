@@ -17,7 +17,10 @@ const marking = `table inet marking {
   chain output { type route hook output priority mangle; udp dport 4789 meta mark set meta mark or ${mark}; }
 }`;
 
-/** The state of the packets from one host to the other, seen from host `own`. Each generation has an SPI and a key. */
+/**
+ * Builds the SA for traffic sent by host `from`, as installed on host `own`. Each generation has its own SPI
+ * and key.
+ */
 function state(own: number, underlay: string, from: number, generation: number): IpsecStateObject {
   return {
     kind: "ipsec-state",
@@ -30,7 +33,7 @@ function state(own: number, underlay: string, from: number, generation: number):
   };
 }
 
-/** What host `own` needs to send with the states of one generation and to receive with those of several. */
+/** Builds host `own`'s IPsec objects, with one outbound key generation and several inbound ones. */
 function ipsecOn(
   own: number,
   underlay: string,
@@ -46,7 +49,7 @@ function ipsecOn(
 
 type Generations = Parameters<typeof ipsecOn>[2];
 
-/** Makes both hosts use these generations. */
+/** Switches both hosts to the given key generations. */
 async function use(hosts: readonly OverlayHost[], underlay: string, generations: Generations): Promise<void> {
   for (const [i, { reconciler }] of hosts.entries()) {
     const objects = wanted(...ipsecOn(i + 1, underlay, generations));
@@ -54,7 +57,7 @@ async function use(hosts: readonly OverlayHost[], underlay: string, generations:
   }
 }
 
-/** Runs `work` on two hosts whose overlay network is encrypted with generation 1. */
+/** Runs `work` on two hosts whose overlay network is encrypted with key generation 1. */
 const onEncryptedHosts = (underlay: string, work: (one: OverlayHost, two: OverlayHost) => Promise<void>) =>
   onTwoHosts(underlay, async (...hosts) => {
     for (const { host } of hosts) host.exec("nft", marking);
@@ -62,7 +65,7 @@ const onEncryptedHosts = (underlay: string, work: (one: OverlayHost, two: Overla
     await work(...hosts);
   });
 
-/** The protocol of an IPv4 or IPv6 packet in an Ethernet frame. Undefined for other frames. */
+/** Returns an Ethernet frame's IP protocol number, or undefined if it is not IPv4 or IPv6. */
 function protocolOf(frame: Buffer): number | undefined {
   const offsets: Readonly<Record<number, number>> = { 2048: 23, 34525: 20 };
   const offset = offsets[frame.readUInt16BE(12)];
@@ -72,23 +75,24 @@ function protocolOf(frame: Buffer): number | undefined {
 const IPPROTO_UDP = 17;
 const IPPROTO_ESP = 50;
 
-/** What an eavesdropper learns from the frames since the last call. */
+/** Summarizes what an eavesdropper could see on the wire since the last call. */
 function overheard(wire: RawLink) {
   const frames = wire.heard();
   const has = (protocol: number) => frames.some((frame) => protocolOf(frame) === protocol);
-  const text = frames.some((frame) => frame.includes("AAAA")); // 0x41, the pings' pattern
+  const text = frames.some((frame) => frame.includes("AAAA")); // 0x41, the ping pattern
   return { udp: has(IPPROTO_UDP), esp: has(IPPROTO_ESP), text };
 }
 
 for (const underlay of ["192.0.2.", "fd99::"])
-  test(`marked packets from ${underlay}1 to ${underlay}2 leave only as ESP, and new keys lose none`, () =>
+  test(`sends marked packets from ${underlay}1 to ${underlay}2 only as ESP, with no loss during key rotation`, () =>
     onEncryptedHosts(underlay, async (one, two) => {
-      // A new link can lose the first neighbour solicitation. Packets would then wait a second, and their keys would be gone.
+      // A new link can drop the first neighbor solicitation, delaying packets for 1 s until their key is
+      // gone.
       ping(one.host);
       const wire = RawLink.open(two.host.path, "eth0");
       try {
         const pings = ["ping", "-p", "41", "-i", "0.02", "10.88.0.2", "-c"];
-        // A slow machine needs several runs of ping to change the keys three times.
+        // On a slow machine, three key rotations can span several ping runs.
         for (let generation = 1; generation <= 3; ) {
           const child = one.host.start("busybox", [...pings, "150"], {
             stdio: ["ignore", "pipe", "inherit"],
@@ -111,13 +115,17 @@ for (const underlay of ["192.0.2.", "fd99::"])
         assert.deepEqual(overheard(wire), { udp: false, esp: true, text: false });
         one.host.exec("nft", "delete table inet marking");
         one.host.exec("busybox", ...pings, "1");
-        assert.deepEqual(overheard(wire), { udp: true, esp: false, text: true }, "without the mark");
+        assert.deepEqual(
+          overheard(wire),
+          { udp: true, esp: false, text: true },
+          "unmarked packets are not encrypted",
+        );
       } finally {
         await wire.close();
       }
     }));
 
-test("after a program deleted all states, the host receives again, and sends once it has a new SPI", () =>
+test("after an external SA flush, restores inbound SAs but needs a new SPI to send again", () =>
   onEncryptedHosts("192.0.2.", async (one, two) => {
     const { host, reconciler } = one;
     ping(host);

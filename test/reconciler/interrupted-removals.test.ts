@@ -50,7 +50,7 @@ const forget: DeleteFlowsEffect = {
 };
 const port: Wanted = { object: element("p53"), effectsWhenGone: [forget] };
 
-/** Returns a host on which a former process made `changes` and then died. */
+/** Returns a host on which a previous process applied `changes` and then crashed. */
 async function afterCrash(changes: Changes, prepare: (world: World) => void = () => {}): Promise<World> {
   const world = newWorld();
   prepare(world);
@@ -60,14 +60,14 @@ async function afterCrash(changes: Changes, prepare: (world: World) => void = ()
   return world.restarted();
 }
 
-/** Runs a sync with interrupted removals, and waits until they have ended. */
+/** Runs a sync that resumes the interrupted removals, and waits for them to finish. */
 async function resume(world: World, ...interrupted: readonly Changes[]): Promise<void> {
   const { failures, takenDown } = await world.reconciler.sync({ interrupted });
   assert.deepEqual(failures, []);
   for (const { removed } of takenDown) await removed;
 }
 
-test("a sync removes what remains of an interrupted removal and creates none of it again", async () => {
+test("sync finishes an interrupted removal without recreating anything", async () => {
   const objects = [netns(), file("hosts", "a\n"), bridge(), address("br0", "10.0.0.1/24"), table()];
   const first = await afterCrash(give("a", ...objects, held("dns")));
   await resume(first, give("a", ...objects, held("dns")));
@@ -80,7 +80,7 @@ test("a sync removes what remains of an interrupted removal and creates none of 
   assert.deepEqual([...second.reconciler.desired.owners()], []);
 });
 
-test("a moved link is returned to the host if it still exists", async () => {
+test("returns a moved link to the host if it still exists", async () => {
   const objects = [netns(), moved("pg0", mac), address("eth0", "10.0.0.2/24", sandbox), up("eth0", sandbox)];
   const plan = give("a", ...objects);
   const world = await afterCrash(plan, ({ kernel }) => kernel.addForeign([adopted("pg0")]));
@@ -91,7 +91,7 @@ test("a moved link is returned to the host if it still exists", async () => {
   assert.deepEqual(operations(world), []);
 });
 
-test("weft's objects are removed from a runtime's namespace before it is unmounted, and the runtime's own stay", async () => {
+test("removes only weft's objects from a runtime's namespace before unmounting it", async () => {
   const plan = give("a", runtimes, up("lo", sandbox), table(sandbox), element("x", sandbox));
   const world = await afterCrash(plan);
   const tunnel: LinkObject = { ...adopted("tun0"), netns: sandbox };
@@ -105,7 +105,7 @@ test("weft's objects are removed from a runtime's namespace before it is unmount
   assertObjects(world, { ...tunnel, netns: inside }, up("lo", inside));
 });
 
-test("the effects of a removal run whether the crash came before or after the removal", async () => {
+test("runs removal effects whether the crash happened before or after the deletion", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const before = await afterCrash(plan);
   await resume(before, plan);
@@ -115,7 +115,7 @@ test("the effects of a removal run whether the crash came before or after the re
   assert.deepEqual(after.kernel.effects, [forget]);
 });
 
-test("an object that another owner wants with the same value stays, and no effect runs", async () => {
+test("keeps an object and skips its removal effects if another owner wants the same value", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const world = await afterCrash(plan);
   world.reconciler.stage(new Map([["b", [{ object: table() }, port]]]));
@@ -125,7 +125,7 @@ test("an object that another owner wants with the same value stays, and no effec
   assertObjects(world, table(), element("p53"));
 });
 
-test("an object that another owner wants with another value belongs to that owner", async () => {
+test("hands an object over to another owner that wants a different value", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const world = await afterCrash(plan);
   const other: NftElementObject = { ...element("p53"), element: { key: ["p53"], comment: "elsewhere" } };
@@ -136,7 +136,7 @@ test("an object that another owner wants with another value belongs to that owne
   assert.deepEqual(existing?.object, other);
 });
 
-test("a moved link and another owner's link of the same name are distinguished by their MAC addresses", async () => {
+test("uses the MAC address to distinguish a moved link from another owner's link with the same name", async () => {
   const plan = give("a", moved("pg0", mac));
   for (const [own, comes] of [
     [mac, ["pg0"]],
@@ -157,7 +157,7 @@ test("a moved link and another owner's link of the same name are distinguished b
   }
 });
 
-test("objects of other programs are not removed in place of the interrupted removal's objects", async () => {
+test("does not delete third-party objects that match an interrupted removal", async () => {
   const world = newWorld();
   const theirs: readonly KernelObject[] = [bridge(), up("br0"), sysctl("net/ipv4/ip_forward", "0")];
   world.kernel.addForeign(theirs);
@@ -166,7 +166,7 @@ test("objects of other programs are not removed in place of the interrupted remo
   assertObjects(world, ...theirs);
 });
 
-test("a removal that fails is reported, does not block others, and succeeds at the next sync", async () => {
+test("reports a failed removal without blocking others, and retries it on the next sync", async () => {
   const first = give("a", netns(), moved("pg0", mac));
   const second = give("b", bridge());
   const world = await afterCrash(new Map([...first, ...second]), ({ kernel }) =>
@@ -177,7 +177,7 @@ test("a removal that fails is reported, does not block others, and succeeds at t
   const [one, other] = takenDown;
   await assert.rejects(one?.removed ?? Promise.resolve(), /netns .* is kept because link .* eth0 in it/);
   await other?.removed;
-  // The link would be lost with the namespace.
+  // The namespace is kept, because deleting it would destroy the link.
   assertObjects(world, netns(), { ...moved("pg0", mac), spec: { type: "adopted" } });
   world.kernel.onOperation = () => undefined;
   await resume(world, first);

@@ -13,7 +13,7 @@ const receiving = (spi: number): IpsecStateObject => {
 };
 const pair = (spi: number) => wanted(sending(spi), receiving(spi), ipsecPolicy(spi));
 
-test("one change replaces the sending state without a gap", async () => {
+test("replaces the outbound SA in one change without interrupting traffic", async () => {
   const world = newWorld();
   await world.reconciler.change(new Map([["pair", pair(0x1000)]]));
   operations(world);
@@ -27,7 +27,7 @@ test("one change replaces the sending state without a gap", async () => {
   ]);
 });
 
-test("deleted IPsec objects are created again, except for the state that this host sends with", async () => {
+test("recreates deleted IPsec objects, except the outbound SA", async () => {
   const before = newWorld();
   await before.reconciler.change(new Map([["pair", pair(0x1000)]]));
   const lost = identityOf(sending(0x1000));
@@ -45,14 +45,14 @@ test("deleted IPsec objects are created again, except for the state that this ho
       [["missing", lost]],
     );
     await world.reconciler.change(new Map([["another pair", wanted(sending(0x1000))]]));
-    assert.deepEqual(operations(world), [], "nor when another owner begins to want it");
+    assert.deepEqual(operations(world), [], "a new owner does not recreate the SA either");
     await world.reconciler.change(new Map([["another pair", []]]));
   }
   await before.reconciler.change(new Map([["pair", pair(0x2000)]]));
   assert.deepEqual(await before.reconciler.drift(), []);
 });
 
-test("two owners cannot want different keys for one state, and the error does not show the keys", async () => {
+test("rejects conflicting keys for one SA without leaking them in the error", async () => {
   const { reconciler } = newWorld();
   const changes = [1, 2].map((fill) => [`pair ${fill}`, wanted(sending(0x1000, fill))] as const);
   await assert.rejects(reconciler.change(new Map(changes)), (error) => {

@@ -26,7 +26,7 @@ const forward = (value: string) => sysctl("net/ipv4/conf/all/log_martians", valu
 const objectOn = (world: ReturnType<typeof newWorld>, object: KernelObject) =>
   world.kernel.all().find((found) => identityOf(found.object) === identityOf(object))?.object;
 
-test("objects that cannot carry weft's mark need the journal", () => {
+test("journals only objects that cannot carry weft's ownership mark", () => {
   const own = (link: string) => link === "br0";
   const journaled = [
     forward("1"),
@@ -52,7 +52,7 @@ test("objects that cannot carry weft's mark need the journal", () => {
   for (const object of marked) assert.ok(!needsJournal(object, own), object.kind);
 });
 
-test("the former value is recorded before the write, and restored when the last owner is gone", async () => {
+test("records the original value before writing and restores it when the last owner is removed", async () => {
   const world = newWorld();
   world.kernel.addForeign([forward("0")]);
   world.kernel.onOperation = ({ object }) => {
@@ -74,7 +74,7 @@ test("the former value is recorded before the write, and restored when the last 
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("an adopted link gets its former addresses and state back", async () => {
+test("restores an adopted link's original addresses and state", async () => {
   const world = newWorld();
   const before = [adopted("eth9"), address("eth9", "10.0.0.1/24")];
   world.kernel.addForeign(before);
@@ -92,7 +92,7 @@ test("an adopted link gets its former addresses and state back", async () => {
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("objects on a link that the same change creates are not journaled", async () => {
+test("does not journal objects on a link created by the same change", async () => {
   const world = newWorld();
   await world.reconciler.change(
     new Map([["a", wanted(bridge(), address("br0", "10.0.0.1/24"), up("br0"), sysctl("k", "1", "br0"))]]),
@@ -100,7 +100,7 @@ test("objects on a link that the same change creates are not journaled", async (
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("a change that fails leaves nothing in the journal", async () => {
+test("a failed change leaves the journal empty", async () => {
   const world = newWorld();
   for (const fails of ["link", "sysctl", "nft-table"]) {
     const error = refusing(world, ({ object, op }) => op === "create" && object.kind === fails);
@@ -112,12 +112,12 @@ test("a change that fails leaves nothing in the journal", async () => {
     assert.deepEqual(
       operations(world).filter((one) => one.includes("sysctl")).length % 2,
       0,
-      "each value that was written has been restored",
+      "every written value was restored",
     );
   }
 });
 
-test("a crash between the journal entry and the write is repaired at the next start", async () => {
+test("restores a journaled value on startup after a crash mid-change", async () => {
   const world = newWorld();
   world.kernel.addForeign([forward("0")]);
   world.kernel.apply = () => new Promise(() => {}); // the process dies here
@@ -131,7 +131,7 @@ test("a crash between the journal entry and the write is repaired at the next st
   assert.deepEqual([...next.journal.entries()], []);
 });
 
-test("a restart keeps the value from before the first start", async () => {
+test("preserves the original value across a restart", async () => {
   const world = newWorld();
   world.kernel.addForeign([forward("0")]);
   await world.reconciler.change(new Map([["a", wanted(forward("1"))]]));
@@ -142,7 +142,7 @@ test("a restart keeps the value from before the first start", async () => {
   assert.deepEqual(objectOn(next, forward("1")), forward("0"));
 });
 
-test("a former value is not restored when its link no longer exists", async () => {
+test("skips restoring a value whose link no longer exists", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9"), sysctl("k", "0", "eth9")]);
   const other = wanted(bridge());
@@ -164,7 +164,7 @@ test("a former value is not restored when its link no longer exists", async () =
   assertObjects(world, bridge("br1"));
 });
 
-test("the journal has one durable entry for each identity, whatever characters the identity has", async () => {
+test("persists one entry per identity, even with special characters", async () => {
   const store = new MemoryStore();
   const journal = new StoreJournal(store);
   const odd = sysctl("näme with ümläuts/and spaces", "");
@@ -183,10 +183,10 @@ test("the journal has one durable entry for each identity, whatever characters t
   );
 });
 
-test("entries of another host, or from before the last boot, are deleted", async () => {
+test("discards entries from another host or an earlier boot", async () => {
   const store = new MemoryStore();
   const former = (value: string) => ({ object: forward("1"), former: forward(value) });
-  await new StoreJournal(store).record([former("0")]); // without a host
+  await new StoreJournal(store).record([former("0")]); // no host ID yet
   const journal = new StoreJournal(store);
   await journal.startOn("first boot");
   assert.deepEqual([...journal.entries()], [former("0")]);
@@ -202,10 +202,10 @@ test("entries of another host, or from before the last boot, are deleted", async
   assert.deepEqual([...next.entries()], [former("1")]);
 });
 
-/** weft's bridge with a port that somebody else created. */
+/** A weft bridge with an externally created link as its port. */
 const adoptedPort = wanted(bridge(), adopted("eth9"), port("eth9"), up("eth9"));
 
-test("an adopted bridge port is detached, and its entry deleted, before the bridge is deleted", async () => {
+test("detaches an adopted port and clears its journal entry before deleting the bridge", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -230,7 +230,7 @@ test("an adopted bridge port is detached, and its entry deleted, before the brid
   assertObjects(world, adopted("eth9"));
 });
 
-test("an adopted link returns to its former bridge", async () => {
+test("returns an adopted link to its original bridge", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9"), bridge("theirs"), port("eth9", "theirs"), up("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -239,7 +239,7 @@ test("an adopted link returns to its former bridge", async () => {
   assertObjects(world, adopted("eth9"), bridge("theirs"), port("eth9", "theirs"), up("eth9"));
 });
 
-test("an adopted link that somebody moved to another bridge stays there", async () => {
+test("leaves an adopted link alone if it was moved to another bridge externally", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -249,7 +249,7 @@ test("an adopted link that somebody moved to another bridge stays there", async 
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("the next start detaches an adopted link that no owner wants any more", async () => {
+test("detaches an adopted link on startup if it no longer has an owner", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -260,11 +260,11 @@ test("the next start detaches an adopted link that no owner wants any more", asy
   assert.deepEqual([...next.journal.entries()], []);
 });
 
-/** Plugs the network card back in and sets it up by hand. */
+/** Simulates replugging the NIC and bringing it up manually. */
 const cardComesBack = (world: ReturnType<typeof newWorld>) =>
   world.kernel.addForeign([adopted("eth9"), up("eth9")]);
 
-test("entries of a link that was removed are deleted when its owner gives it up, and a new link of that name is not touched", async () => {
+test("drops the entries of a deleted link and does not touch a new link with the same name", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -277,7 +277,7 @@ test("entries of a link that was removed are deleted when its owner gives it up,
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("a link that was unplugged and plugged in again keeps the state that it came back with", async () => {
+test("treats the state of a replugged link as its new original state", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -291,7 +291,7 @@ test("a link that was unplugged and plugged in again keeps the state that it cam
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("a card that comes back down is set up by weft, and set down in the end", async () => {
+test("brings up a replugged NIC and brings it down again on teardown", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -304,7 +304,7 @@ test("a card that comes back down is set up by weft, and set down in the end", a
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("the entry of a state that somebody reset and that weft could not set again is deleted when its owner gives it up", async () => {
+test("drops the entry for an externally reset value that weft failed to reapply", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -318,7 +318,7 @@ test("the entry of a state that somebody reset and that weft could not set again
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("deleting somebody else's bridge also ends the journal entries of the objects on it", async () => {
+test("drops the entries for objects on an adopted bridge that was deleted externally", async () => {
   const world = newWorld();
   const theirs = wanted(adopted("br9"), address("br9", "10.9.0.1/24"), sysctl("k", "1", "br9"), up("br9"));
   world.kernel.addForeign([adopted("br9")]);
@@ -330,7 +330,7 @@ test("deleting somebody else's bridge also ends the journal entries of the objec
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("a value that was written by a request with an unknown outcome is restored when its owner gives it up", async () => {
+test("restores a value on teardown even if the outcome of its write was unknown", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   const { apply, read } = world.kernel;
@@ -350,7 +350,7 @@ test("a value that was written by a request with an unknown outcome is restored 
   assert.equal(objectOn(world, port("eth9")), undefined);
 });
 
-test("a link that was up before weft recorded it stays up after a crash", async () => {
+test("leaves a link up if it was already up before weft adopted it", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9"), up("eth9")]);
   world.reconciler.stage(new Map([["a", wanted(adopted("eth9"), up("eth9"))]]));
@@ -359,7 +359,7 @@ test("a link that was up before weft recorded it stays up after a crash", async 
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("a damaged entry of the journal is refused, with its key", async () => {
+test("rejects a corrupt journal entry and reports its key", async () => {
   const store = new MemoryStore();
   const damaged = { object: forward("1"), former: { ...forward("0"), value: 0 } };
   await store.transact((transaction) => transaction.put("journal/key", damaged));

@@ -23,11 +23,11 @@ import {
 } from "../../src/kernel/index.ts";
 import type { HeldObject, Wanted } from "../../src/reconciler/index.ts";
 
-/** The folder of the test reconcilers' namespaces. */
+/** The namespace directory used by test reconcilers. */
 export const netnsFolder = "/run/test/netns";
-/** The folder of the test reconcilers' files. */
+/** The directory where test reconcilers write files. */
 export const fileFolder = "/run/test/files";
-/** The namespace of a sandbox. */
+/** The test sandbox's namespace. */
 export const sandbox: NetnsRef = `${netnsFolder}/one`;
 
 export const netns = (path: NetnsRef = sandbox): KernelObject => ({ kind: "netns", netns: path });
@@ -80,11 +80,11 @@ export const port = (link = "veth0", master = "br0"): PortObject => ({
   isolated: false,
 });
 
-/** A tunnel from 192.0.2.1. */
+/** A VXLAN interface with local address 192.0.2.1. */
 export const vxlan = (vni = 70_000): LinkObject =>
   bridge("vx0", { spec: { type: "vxlan", vni, local: parseAddress("192.0.2.1"), port: 4789 } });
 
-/** The entry of a remote MAC address in the link's own table, or without `destination` in the table of its bridge. */
+/** An FDB entry for a remote MAC: in the link's own table with `destination`, else in its bridge's. */
 export const fdb = (link: string, destination?: string): KernelObject => ({
   kind: "fdb",
   netns: hostNetns,
@@ -101,7 +101,7 @@ export const neighbour = (link: string, text: string, mac = "02:42:0a:58:00:03")
   mac: parseMac(mac),
 });
 
-/** An ESP state from 192.0.2.1 to 192.0.2.2, whose key consists of bytes `fill`. */
+/** An ESP SA from 192.0.2.1 to 192.0.2.2. Every byte of its key is `fill`. */
 export const ipsecState = (spi = 0x1000, fill = 1): IpsecStateObject => ({
   kind: "ipsec-state",
   netns: hostNetns,
@@ -111,7 +111,7 @@ export const ipsecState = (spi = 0x1000, fill = 1): IpsecStateObject => ({
   key: createSecretKey(Buffer.alloc(36, fill)),
 });
 
-/** Sends the tunnel's marked packets to 192.0.2.2 by the state with this SPI. */
+/** A policy that encrypts marked VXLAN packets to 192.0.2.2 using the SA with this SPI. */
 export const ipsecPolicy = (spi = 0x1000): IpsecPolicyObject => ({
   kind: "ipsec-policy",
   netns: hostNetns,
@@ -122,7 +122,7 @@ export const ipsecPolicy = (spi = 0x1000): IpsecPolicyObject => ({
   spi,
 });
 
-/** A bridge with a tunnel, and the entries of one remote endpoint. */
+/** A bridge, a VXLAN tunnel, and the FDB and neighbor entries for one remote endpoint. */
 export const overlay: readonly KernelObject[] = [
   bridge("ov0", { mac: parseMac("02:57:00:00:00:01") }),
   vxlan(),
@@ -185,6 +185,6 @@ export const held = (id: string, more: Partial<HeldObject> = {}): HeldObject => 
   ...more,
 });
 
-/** Returns the objects as wanted objects without effects. */
+/** Wraps objects as desired-state entries with no effects. */
 export const wanted = (...objects: readonly Wanted["object"][]): readonly Wanted[] =>
   objects.map((object) => ({ object }));

@@ -7,7 +7,7 @@ import { bridge, neighbour, port, up, wanted } from "./objects.ts";
 
 const macOf = (host: number) => parseMac(`02:57:00:00:00:0${host}`);
 
-/** What host `own` needs for an overlay network with one other host. */
+/** Returns host `own`'s kernel objects for a two-host overlay network. */
 function overlayOn(own: number, underlay: string): readonly KernelObject[] {
   const vtep = (host: number) => parseAddress(`${underlay}${host}`);
   const other = 3 - own;
@@ -33,13 +33,13 @@ function overlayOn(own: number, underlay: string): readonly KernelObject[] {
   ];
 }
 
-/** A host with its part of an overlay network. */
+/** A host on the overlay network, with its reconciler. */
 export interface OverlayHost {
   readonly host: TestNetns;
   readonly reconciler: Reconciler;
 }
 
-/** Runs `work` on two hosts with an overlay network, whose underlay has addresses that begin with `underlay`. */
+/** Runs `work` on two hosts joined by an overlay. Their underlay addresses start with `underlay`. */
 export async function onTwoHosts(
   underlay: string,
   work: (one: OverlayHost, two: OverlayHost) => Promise<void>,
@@ -74,7 +74,7 @@ export async function onTwoHosts(
   });
 }
 
-/** Asks the other host by IPv4 and by IPv6. Throws without an answer. */
+/** Pings the second host over IPv4 and IPv6. Throws if there is no reply. */
 export function ping(host: TestNetns): void {
   for (const [program, address] of [
     ["ping", "10.88.0.2"],

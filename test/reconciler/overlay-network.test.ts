@@ -6,7 +6,7 @@ for (const underlay of ["192.0.2.", "fd99::"])
   test(`an overlay network between ${underlay}1 and ${underlay}2 carries IPv4 and IPv6`, () =>
     onTwoHosts(underlay, async ({ host }) => ping(host)));
 
-/** Commands of another program, with the drift that they lead to. */
+/** External commands that tamper with the network, and the drift that each one causes. */
 const damages: readonly (readonly [string, readonly string[]])[] = [
   ["bridge fdb del 02:57:00:00:00:02 dev vx0 self", ["missing fdb host vx0 self 02:57:00:00:00:02"]],
   ["bridge fdb del 02:57:00:00:00:02 dev vx0 master", ["missing fdb host vx0 master 02:57:00:00:00:02"]],
@@ -42,7 +42,7 @@ const damages: readonly (readonly [string, readonly string[]])[] = [
   ],
 ];
 
-test("what others damage in an overlay network is found and repaired, and their own entries stay", () =>
+test("detects and repairs drift in an overlay network, leaving third-party entries alone", () =>
   onTwoHosts("192.0.2.", async ({ host, reconciler }) => {
     const theirs = [
       "ip link add vx9 type vxlan id 9 dstport 9999",

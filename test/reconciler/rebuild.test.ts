@@ -63,10 +63,7 @@ const elements = async (kernel: Kernel) => {
 };
 const identities = (...objects: readonly NftElementObject[]) => objects.map(identityOf).sort();
 
-/**
- * Creates a table, and then starts another reconciler that wants a different table and some elements that cannot be
- * created.
- */
+/** Creates a table, then has a new reconciler rebuild it with some elements that can't be created. */
 async function rebuildWithRefusals(kernel: Kernel): Promise<void> {
   await start(kernel).change(plan(table("first"), port(1), port(2), port(3)));
   const next = start(kernel);
@@ -83,7 +80,7 @@ async function rebuildWithRefusals(kernel: Kernel): Promise<void> {
   );
 }
 
-test("in memory, a table is rebuilt without the elements that are refused", async () => {
+test("rebuilds a table and skips rejected elements (in-memory kernel)", async () => {
   const kernel = new MemoryKernel();
   await rebuildWithRefusals(kernel);
 });
@@ -99,16 +96,16 @@ function onLinux(work: (kernel: LinuxKernel, host: TestNetns) => Promise<void>):
   });
 }
 
-test("on Linux, a table is rebuilt in one transaction without the elements that are refused", () =>
+test("rebuilds a table in one transaction and skips rejected elements (Linux)", () =>
   onLinux(async (kernel, host) => {
     const socket = host.netlink(NETLINK_NETFILTER);
     const before = getGeneration(socket);
     await rebuildWithRefusals(kernel);
-    // One transaction created the first table and one the second. The table was never missing in between.
+    // Exactly one transaction per table version, so the table was never missing in between.
     assert.equal(getGeneration(socket), before + 2);
   }));
 
-test("a table that cannot be rebuilt keeps its rules and elements, and gets new elements", () =>
+test("keeps the old table and still adds new elements if a rebuild fails", () =>
   onLinux(async (kernel) => {
     const bad = table("bad");
     const rules = [rule("inet", [jump("nowhere")])];
@@ -125,7 +122,7 @@ test("a table that cannot be rebuilt keeps its rules and elements, and gets new 
     assert.deepEqual(await elements(kernel), identities(port(1), port(2)));
   }));
 
-test("the user's rules survive a restart and a rebuild, and are deleted with the table", () =>
+test("user rules survive restarts and rebuilds but are deleted with the table", () =>
   onLinux(async (kernel, host) => {
     await start(kernel).change(plan(table("first"), port(1)));
     host.exec("nft", "add set inet weft mine { type ipv4_addr; }");
@@ -146,7 +143,7 @@ test("the user's rules survive a restart and a rebuild, and are deleted with the
     assert.equal(host.exec("nft", "list ruleset"), "");
   }));
 
-test("the user's rules survive a restart and a rebuild in memory too", async () => {
+test("user rules survive restarts and rebuilds (in-memory kernel)", async () => {
   const kernel = new MemoryKernel();
   await start(kernel).change(plan(table("first"), port(1)));
   const { definition } = table("first");

@@ -12,7 +12,7 @@ import {
 import { MemoryStore } from "../../src/store/index.ts";
 import { fileFolder, netnsFolder } from "./objects.ts";
 
-/** A handler that logs its calls. It fails for the calls that `refuses` contains, such as `acquire dns {}`. */
+/** A handler that logs its calls and fails those listed in `refuses`, such as `acquire dns {}`. */
 export class LoggingHandler implements HeldHandler {
   readonly type: string;
   readonly rank: number;
@@ -40,7 +40,7 @@ export class LoggingHandler implements HeldHandler {
   }
 }
 
-/** A host in memory with one reconciler. */
+/** An in-memory host with one reconciler. */
 export interface World {
   readonly kernel: MemoryKernel;
   readonly store: MemoryStore;
@@ -79,19 +79,19 @@ export function operations({ kernel }: World): readonly string[] {
   return kernel.operations.splice(0).map(({ op, object }) => `${op} ${identityOfPlanned(object)}`);
 }
 
-/** Returns an error of the kernel. */
+/** Creates a KernelError, EBUSY by default. */
 export function refusal(errno = 16): KernelError {
   return new KernelError({ errno, call: "test", object: "operation" });
 }
 
-/** Makes every operation fail for which `matches` returns true. Returns the error. */
+/** Fails every operation that satisfies `matches`, and returns the injected error. */
 export function refusing({ kernel }: World, matches: (operation: Operation) => boolean): KernelError {
   const error = refusal();
   kernel.onOperation = (operation) => (matches(operation) ? error : undefined);
   return error;
 }
 
-/** Returns the promise `opened`, which resolves when `open` is called. */
+/** Creates a latch: `opened` resolves when `open` is called. */
 export function gate(): { readonly opened: Promise<void>; open(): void } {
   let open: () => void = () => {};
   const opened = new Promise<void>((resolve) => {

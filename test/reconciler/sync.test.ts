@@ -62,18 +62,18 @@ async function running() {
   return world;
 }
 
-test("a start does not touch objects that already match", async () => {
+test("the startup sync leaves matching objects untouched", async () => {
   const before = await running();
   const world = before.restarted();
   world.reconciler.stage(new Map([["a", plan]]));
   assert.deepEqual((await world.reconciler.sync()).failures, []);
   assert.deepEqual(operations(world), []);
-  assert.deepEqual(world.things.log, ["acquire dns {}"]); // the former process's held object ended with it
+  assert.deepEqual(world.things.log, ["acquire dns {}"]); // held objects don't survive a restart
   assert.deepEqual(world.kernel.effects, []);
   assert.deepEqual(await world.reconciler.drift(), []);
 });
 
-test("a changed rule is reported once", async () => {
+test("reports a modified rule once", async () => {
   const world = await running();
   await world.kernel.apply([{ op: "change", object: table(undefined, "tampered"), former: table() }]);
   const { repaired } = await world.reconciler.syncRules();
@@ -84,7 +84,7 @@ test("a changed rule is reported once", async () => {
   );
 });
 
-test("a repair of the rules leaves those alone that are deleted after the links", async () => {
+test("rule repair does not remove a table that is waiting for its links to be deleted", async () => {
   const world = await running();
   const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
   const { repaired } = await world.reconciler.syncRules();
@@ -95,14 +95,14 @@ test("a repair of the rules leaves those alone that are deleted after the links"
   assert.ok(place(bridge()) >= 0 && place(bridge()) < place(table()), deleted.join("\n"));
 });
 
-test("a sync without differences releases nothing and acquires nothing twice", async () => {
+test("a sync with no drift neither releases nor reacquires held objects", async () => {
   const world = await running();
   await world.reconciler.sync();
   assert.deepEqual(world.things.log, ["acquire dns {}"]);
   assert.deepEqual(operations(world), []);
 });
 
-test("effects run again, once each, for owners whose change a crash may have interrupted", async () => {
+test("reruns each effect once for owners whose change may have been interrupted by a crash", async () => {
   const world = (await running()).restarted();
   world.reconciler.stage(new Map([["a", plan]]));
   world.kernel.removeForeign([up("eth0", sandbox)]);
@@ -112,7 +112,7 @@ test("effects run again, once each, for owners whose change a crash may have int
   assert.equal(world.kernel.effects.length, 2);
 });
 
-test("unwanted objects with weft's mark are removed, and objects of other programs stay", async () => {
+test("removes orphaned weft objects and keeps third-party ones", async () => {
   const world = (await running()).restarted();
   const foreign = [bridge("docker0"), up("docker0"), address("docker0", "172.17.0.1/16"), adopted("eth9")];
   world.kernel.addForeign(foreign);
@@ -120,7 +120,7 @@ test("unwanted objects with weft's mark are removed, and objects of other progra
   assertObjects(world, ...foreign, sysctl("net/ipv4/conf/all/log_martians", "0"));
 });
 
-test("a start continues after failures and returns them", async () => {
+test("the startup sync continues after failures and returns them", async () => {
   const world = newWorld();
   world.reconciler.stage(
     new Map([
@@ -145,7 +145,7 @@ test("a start continues after failures and returns them", async () => {
   );
 });
 
-test("objects on a veth link that could not be created are not reported as failures of their own", async () => {
+test("reports a failed veth once, without cascading failures for the objects on it", async () => {
   const world = newWorld();
   world.reconciler.stage(new Map([["a", plan]]));
   const error = refusing(world, ({ object }) => object.kind === "link" && object.spec.type === "veth");
@@ -156,7 +156,7 @@ test("objects on a veth link that could not be created are not reported as failu
   );
 });
 
-test("a failed reading of the kernel does not change the belief", async () => {
+test("keeps the cached kernel state if a read fails", async () => {
   const world = await running();
   const read = world.kernel.read.bind(world.kernel);
   world.kernel.read = () => Promise.reject(new Error("unreadable"));
@@ -166,7 +166,7 @@ test("a failed reading of the kernel does not change the belief", async () => {
   assert.deepEqual(operations(world), []);
 });
 
-test("a moved link is recognised after a restart, and returned when its owner gives it up", async () => {
+test("recognizes a moved link after a restart and returns it to the host on teardown", async () => {
   const world = newWorld();
   const moved = bridge("eth0", { netns: sandbox, spec: { type: "moved", from: "tap7" } });
   world.kernel.addForeign([adopted("tap7")]);
@@ -182,7 +182,7 @@ test("a moved link is recognised after a restart, and returned when its owner gi
   assertObjects(next, adopted("tap7"));
 });
 
-test("another program's link under the name of weft's link is reported as a failure, and stays", async () => {
+test("reports a name collision with a third-party link and leaves that link alone", async () => {
   const world = newWorld();
   world.kernel.addForeign([bridge()]);
   world.reconciler.stage(new Map([["a", wanted(bridge())]]));
@@ -193,7 +193,7 @@ test("another program's link under the name of weft's link is reported as a fail
 });
 
 for (const when of ["after a start", "before a crash"] as const)
-  test(`objects on another program's link stay when weft's link of that name is given up ${when}`, async () => {
+  test(`keeps objects on a third-party link when a weft link with the same name is removed ${when}`, async () => {
     const world = newWorld();
     const plan = (own: KernelObject, name: string) =>
       wanted(own, sysctl(`k/${name}`, "1", name), address(name, "10.0.0.1/24"), up(name));
@@ -222,7 +222,7 @@ for (const when of ["after a start", "before a crash"] as const)
     assert.deepEqual(operations(world), []);
   });
 
-test("each kind of drift is reported and repaired", async () => {
+test("reports and repairs every kind of drift", async () => {
   const world = await running();
   const before = identitiesOn(world);
   world.kernel.removeForeign([table(), up("veth0"), netns()]);
@@ -268,10 +268,10 @@ test("each kind of drift is reported and repaired", async () => {
   assert.deepEqual((await world.reconciler.sync()).failures, []);
   assert.deepEqual(await world.reconciler.drift(), []);
   assert.deepEqual(identitiesOn(world), before);
-  assert.deepEqual(world.things.log, ["acquire dns {}", "release dns {}", "acquire dns {}"]); // its namespace was created again
+  assert.deepEqual(world.things.log, ["acquire dns {}", "release dns {}", "acquire dns {}"]); // its namespace was recreated
 });
 
-test("close() releases the other held objects after a failure, and keeps kernel objects", async () => {
+test("close() keeps releasing held objects after a failure and leaves kernel objects in place", async () => {
   const world = await running();
   await world.reconciler.change(new Map([["b", wanted(held("other"))]]));
   const before = identitiesOn(world);
@@ -281,7 +281,7 @@ test("close() releases the other held objects after a failure, and keeps kernel 
   assert.deepEqual(identitiesOn(world), before);
 });
 
-test("the event loop turns while many objects are compared", async () => {
+test("yields to the event loop while diffing many objects", async () => {
   const { reconciler } = newWorld();
   const elements = Array.from({ length: 5000 }, (_, i) => element(`link${i}`));
   await reconciler.change(new Map([["owner", wanted(table(), ...elements)]]));

@@ -10,7 +10,7 @@ import {
 import { address, bridge, element, file, held, netns, sandbox, table, up, veth, wanted } from "./objects.ts";
 import { assertObjects, gate, newWorld, operations, refusal, refusing } from "./reconciler-fixture.ts";
 
-/** A kernel in memory that delays deletions of links until `open` is called. */
+/** An in-memory kernel that blocks link deletions until `open` is called. */
 class SlowKernel extends MemoryKernel {
   #gate = gate();
   readonly batches: string[][] = [];
@@ -41,7 +41,7 @@ const plan = wanted(
   held("dns", { within: [netnsIdentityOf(sandbox)] }),
 );
 
-test("rules and held objects are removed at once, and the rest in the background", async () => {
+test("removes rules and held objects immediately and the rest in the background", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(
@@ -69,7 +69,7 @@ test("rules and held objects are removed at once, and the rest in the background
   assert.deepEqual(operations(world).length, 4);
 });
 
-test("an object that is wanted again while it is being removed is created after the removal", async () => {
+test("waits for a pending removal before recreating the same object", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(new Map([["a", plan]]));
@@ -85,7 +85,7 @@ test("an object that is wanted again while it is being removed is created after 
   assertObjects(world, ...plan.map(({ object }) => object).filter(({ kind }) => kind !== "held"));
 });
 
-test("changes to other objects do not wait for a background removal", async () => {
+test("a background removal does not block changes to other objects", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(new Map([["a", plan]]));
@@ -97,7 +97,7 @@ test("changes to other objects do not wait for a background removal", async () =
   assertObjects(world, bridge("br1"), address("br1", "10.1.0.1/24"));
 });
 
-test("removals that arrive during a round run together in the next round", async () => {
+test("batches removals that arrive while another batch is running", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   const names = ["br0", "br1", "br2"];
@@ -119,7 +119,7 @@ test("removals that arrive during a round run together in the next round", async
   ]);
 });
 
-test("a take-down continues after failures and reports all of them", async () => {
+test("teardown continues after failures and reports them all", async () => {
   const world = newWorld();
   await world.reconciler.change(
     new Map([["a", wanted(bridge("br0"), bridge("br1"), table(), element("x"))]]),
@@ -141,11 +141,11 @@ test("a take-down continues after failures and reports all of them", async () =>
   );
 });
 
-test("a removal that fails is reported as an event, whether or not anybody awaits it", async () => {
+test("emits an event for a failed removal even if it is not awaited", async () => {
   const world = newWorld();
   await world.reconciler.change(new Map([["a", wanted(bridge())]]));
   refusing(world, ({ op }) => op === "delete");
-  await world.reconciler.change(new Map([["a", []]])); // the promise `removed` is not awaited
+  await world.reconciler.change(new Map([["a", []]])); // `removed` is never awaited
   await world.reconciler.idle();
   await new Promise((resolve) => setImmediate(resolve));
   assert.deepEqual(
@@ -154,7 +154,7 @@ test("a removal that fails is reported as an event, whether or not anybody await
   );
 });
 
-test("a kernel request that fails as a whole fails only one removal", async () => {
+test("a failed kernel batch fails only one of its removals", async () => {
   const world = newWorld();
   await world.reconciler.change(new Map([["a", wanted(bridge("br0"), bridge("br1"))]]));
   const apply = world.kernel.apply.bind(world.kernel);
@@ -168,7 +168,7 @@ test("a kernel request that fails as a whole fails only one removal", async () =
   assertObjects(world, bridge("br0"));
 });
 
-test("drift() waits until all removals have ended", async () => {
+test("drift() waits for pending removals", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(new Map([["a", plan]]));

@@ -6,7 +6,7 @@ import { execAttached } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
 import { shell, sleeper, withLauncher } from "./launcher-scene.ts";
 
-/** A clock whose seconds pass five times as fast. */
+/** A clock that runs at five times normal speed. */
 const hasty = { ...systemClock, monotonic: () => systemClock.monotonic() * 5 };
 
 function listen(process: AttachedProcess) {
@@ -24,7 +24,7 @@ function listen(process: AttachedProcess) {
   return { heard, ended, hears };
 }
 
-test("a program of a client has its streams, its terminal and its status, and ends when the client goes", () =>
+test("an attached exec relays stdio, TTY size and exit code, and stops when the client disconnects", () =>
   withLauncher(async (scene) => {
     const container = await scene.run(sleeper);
     const start = (command: readonly string[], terminal?: TerminalSize, clock = systemClock) => {
@@ -58,7 +58,7 @@ test("a program of a client has its streams, its terminal and its status, and en
       [await typed.ended, typed.heard.stdout.replaceAll("\r", "")],
       [0, "30 90\nkey\ngot key\n"],
     );
-    typed.process.resize({ columns: 1, rows: 1 }); // its descriptor is closed
+    typed.process.resize({ columns: 1, rows: 1 }); // the TTY is already closed
     await leftEarly;
     await stubborn.hears("ready");
     await stubborn.process.leave();

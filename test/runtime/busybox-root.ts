@@ -3,7 +3,7 @@ import { copyFileSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { findProgram } from "../peers/programs.ts";
 
-/** Creates a root folder with busybox, a link for each of its commands, and two users. Returns its path. */
+/** Creates a rootfs with busybox, its applet symlinks and two users. Returns its path. */
 export function makeBusyboxRoot(folder: string): string {
   const root = join(folder, "rootfs");
   for (const path of ["bin", "etc", "tmp"]) mkdirSync(join(root, path), { recursive: true });

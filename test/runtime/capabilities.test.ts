@@ -2,17 +2,17 @@ import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import { capabilitiesOf, capabilityNames, defaultCapabilities } from "../../src/runtime/capabilities.ts";
 
-suite("the capabilities of a command", () => {
+suite("container capabilities", () => {
   const bits = (init: Parameters<typeof capabilitiesOf>[0], own = capabilityNames) =>
     capabilitiesOf(init, own)
       .reduce((sum, name) => sum | (1n << BigInt(capabilityNames.indexOf(name))), 0n)
       .toString(16);
 
-  test("are by default those of `docker run --rm busybox grep Cap /proc/self/status`", () => {
+  test("default to the set shown by `docker run --rm busybox grep Cap /proc/self/status`", () => {
     assert.equal(bits({}), "a80425fb");
   });
 
-  test("are added and dropped as in Docker", () => {
+  test("follow Docker's rules for --cap-add and --cap-drop", () => {
     assert.equal(bits({ add: ["net_admin"] }), "a80435fb");
     assert.equal(bits({ add: ["CAP_NET_ADMIN"], drop: ["CHOWN"] }), "a80435fa");
     assert.equal(bits({ add: ["CHOWN"], drop: ["CHOWN"] }), "a80425fb");
@@ -23,7 +23,7 @@ suite("the capabilities of a command", () => {
     assert.equal(bits({ add: ["ALL"], drop: ["ALL"] }), "1ffffffffff");
   });
 
-  test("are refused if the name is unknown", () => {
+  test("reject unknown capability names", () => {
     for (const [init, message] of [
       [{ add: ["net"] }, 'invalid CapAdd: unknown capability: "CAP_NET"'],
       [{ drop: ["CAP_ROOT"] }, 'invalid CapDrop: unknown capability: "CAP_ROOT"'],
@@ -33,7 +33,7 @@ suite("the capabilities of a command", () => {
     }
   });
 
-  test("do not exceed the daemon's: a missing default one is left out, a missing requested one is refused", () => {
+  test("are limited to the daemon's: unavailable defaults are dropped and explicit requests fail", () => {
     const own = defaultCapabilities.filter((name) => name !== "MKNOD");
     assert.ok(!capabilitiesOf({}, own).includes("MKNOD"));
     assert.throws(() => capabilitiesOf({ add: ["NET_ADMIN"] }, own), {

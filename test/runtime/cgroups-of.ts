@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 
-/** Returns the folders of the cgroups that exist for containers, in every mounted hierarchy. */
+/** Returns the given containers' existing cgroup directories across all mounted hierarchies. */
 export function cgroupsOf(ids: Iterable<string>): readonly string[] {
   const top = "/sys/fs/cgroup";
   const hierarchies = [top, ...readdirSync(top).map((name) => join(top, name))];

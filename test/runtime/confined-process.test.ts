@@ -34,7 +34,7 @@ function confine(t: TestContext, script: string) {
   };
 }
 
-test("a confined process sees and writes only what it was given", async (t) => {
+test("a confined process can see and write only the allowed paths", async (t) => {
   const paths = `rw ro hidden /input / /etc /usr /proc/sys/kernel/core_pattern /proc/${process.pid}/root /sys`;
   const [output] = await confine(
     t,
@@ -43,7 +43,7 @@ test("a confined process sees and writes only what it was given", async (t) => {
   assert.equal(output, `write rw\nno hidden\nno /proc/${process.pid}/root\nno /sys\n`);
 });
 
-test("a kill before the start still stops the process and removes its container", async (t) => {
+test("killing a process before it has started still stops it and removes its container", async (t) => {
   const { confined, at, ended } = confine(t, "sleep 1000 & wait");
   confined.kill();
   assert.deepEqual(await ended, ["", [137, null]]);

@@ -19,7 +19,8 @@ test("an image cannot map a numeric user or group to root", () =>
     ] as const)
       assert.deepEqual(await scene.shell("echo $(id -u) $(id -G)", { rootfs, user }), [0, ids]);
 
-    // Go trims this character from a line, and JavaScript does not. A runtime that does no lookup starts the container.
+    // Go trims U+0085 as whitespace, but JavaScript doesn't. A runtime that skips the lookup may still start
+    // the container, so accept either safe outcome.
     writeFileSync(join(rootfs, "etc/group"), "\u00851000:x:0:\n");
     const outcome = await scene
       .shell("id -G", { rootfs, user: "1000:1000" })

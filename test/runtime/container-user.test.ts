@@ -32,7 +32,7 @@ const found: Readonly<Record<string, FoundUser>> = {
   "0": root,
   root,
   ann,
-  "1001": ann, // digits are never a name
+  "1001": ann, // always parsed as a UID
   bob: { uid: 1003, gid: 1003, groups: [1003, 10, 51], home: "/" },
   "4000": nobody,
   "ann:": ann,
@@ -56,18 +56,18 @@ const refused: Readonly<Record<string, string>> = {
   "ann:huge": "uids and gids must be in range 0-2147483647: 4294967296 is not",
 };
 
-suite("the user of a command", () => {
-  test("is found by name or number, with its groups unless a group is given", () => {
+suite("container user lookup", () => {
+  test("resolves a name or UID, with supplementary groups unless a group is given", () => {
     for (const [text, user] of Object.entries(found)) assert.deepEqual(findUser(text, files), user, text);
   });
 
-  test("can be a number or root if there are no files", () => {
+  test("accepts numeric IDs and defaults to root without passwd and group files", () => {
     const none = { passwd: "", group: "" };
     assert.deepEqual(findUser("", none), { ...root, home: "/" });
     assert.deepEqual(findUser("4000:4001", none), { ...nobody, gid: 4001, groups: [4001] });
   });
 
-  test("is refused if it does not exist or its number is out of range", () => {
+  test("rejects unknown names and out-of-range IDs", () => {
     for (const [text, message] of Object.entries(refused))
       assert.throws(() => findUser(text, files), { code: "INVALID_COMMAND", message }, text);
   });
@@ -76,19 +76,19 @@ suite("the user of a command", () => {
 const longest = 1024 * 1024;
 const passwdOf = (folder: string) => join(folder, "root", "etc", "passwd");
 
-/** The state of a sandbox's /etc/passwd, and the text that is read. Undefined if the file is refused. */
+/** Setups for a container's /etc/passwd, each with the expected content, or undefined if rejected. */
 const hostile: Readonly<Record<string, readonly [(folder: string) => void, string | undefined]>> = {
   "a regular file": [(folder) => writeFileSync(passwdOf(folder), "own"), "own"],
-  "no file": [() => {}, ""],
-  "a link out of the sandbox": [(folder) => symlinkSync("../../secret", passwdOf(folder)), ""],
-  "an absolute link out of the sandbox": [
+  "a missing file": [() => {}, ""],
+  "a symlink out of the rootfs": [(folder) => symlinkSync("../../secret", passwdOf(folder)), ""],
+  "an absolute symlink out of the rootfs": [
     (folder) => symlinkSync(join(folder, "secret"), passwdOf(folder)),
     "",
   ],
-  "an absolute link within the sandbox": [(folder) => symlinkSync("/inner", passwdOf(folder)), "inner"],
-  "a link to itself": [(folder) => symlinkSync("passwd", passwdOf(folder)), undefined],
+  "an absolute symlink within the rootfs": [(folder) => symlinkSync("/inner", passwdOf(folder)), "inner"],
+  "a symlink loop": [(folder) => symlinkSync("passwd", passwdOf(folder)), undefined],
   "a FIFO": [(folder) => execFileSync("mkfifo", [passwdOf(folder)]), undefined],
-  "a folder": [(folder) => mkdirSync(passwdOf(folder)), undefined],
+  "a directory": [(folder) => mkdirSync(passwdOf(folder)), undefined],
   "a device": [(folder) => execFileSync("mknod", [passwdOf(folder), "c", "1", "5"]), undefined],
   "a file of the maximum size": [
     (folder) => writeFileSync(passwdOf(folder), "x".repeat(longest)),
@@ -103,9 +103,9 @@ const hostile: Readonly<Record<string, readonly [(folder: string) => void, strin
   ],
 };
 
-suite("the user files of a hostile container", () => {
+suite("reading /etc/passwd from a malicious container", () => {
   for (const [what, [make, text]] of Object.entries(hostile)) {
-    test(`${what} is ${text === undefined ? "refused" : "read safely"}`, () => {
+    test(`${what} is ${text === undefined ? "rejected" : "read safely"}`, () => {
       const folder = mkdtempSync(join(tmpdir(), "weft-users-"));
       try {
         mkdirSync(join(folder, "root", "etc"), { recursive: true });

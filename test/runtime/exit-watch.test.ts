@@ -14,12 +14,12 @@ import { temporaryFolder } from "../store/temporary-folder.ts";
 
 const own = identityOf(process.pid);
 
-/** Creates a watch on a folder. The test controls its clock. */
+/** An ExitWatch on a temporary directory, driven by a fake clock. */
 class Scene {
   readonly folder: string;
   readonly watch: ExitWatch;
   readonly #clock = new TestClock();
-  /** How often the monitor was killed. */
+  /** Number of times the monitor was killed. */
   monitorsEnded = 0;
 
   constructor(t: TestContext) {
@@ -36,16 +36,16 @@ class Scene {
     writeFileSync(join(this.folder, id), text);
   }
 
-  /** Lets the watch check its processes once. */
+  /** Advances the watch by one poll. */
   async look(): Promise<void> {
     const { sleeps } = this.#clock;
     const before = sleeps.length;
     this.#clock.wakeAll();
-    await until("the watch sleeps again", () => sleeps.length > before);
+    await until("the poll finishes", () => sleeps.length > before);
   }
 }
 
-/** Starts a process whose parent does not reap it. The test writes the exit status to the process. */
+/** Creates a zombie process. `end` terminates it, with a signal or by writing an exit code to `input`. */
 async function zombie(t: TestContext, end: (pid: number, input: Writable) => unknown) {
   const script = "(read status <&3; exit $status) & echo $!; exec sleep 1000";
   const parent = spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore", "pipe"] });
@@ -56,16 +56,16 @@ async function zombie(t: TestContext, end: (pid: number, input: Writable) => unk
   });
   const [line]: unknown[] = await once(parent.stdout ?? assert.fail("no output"), "data");
   const identity = identityOf(Number(line));
-  // The shell would reap the process.
+  // Wait for the exec, or the shell would reap the process.
   const isSleep = () => readFileSync(`/proc/${parent.pid}/comm`, "utf8") === "sleep\n";
-  await until("the shell has become sleep", isSleep);
+  await until("the shell execs sleep", isSleep);
   end(identity.pid, parent.stdio[3] as Writable); // a pipe, as requested above
-  await until("the process has ended", () => processState(identity).state === "zombie");
+  await until("the process is a zombie", () => processState(identity).state === "zombie");
   return identity;
 }
 
 suite("ExitWatch", () => {
-  test("reports the status that the monitor writes to a file", async (t) => {
+  test("reports the exit code that the monitor writes to the exit file", async (t) => {
     const scene = new Scene(t);
     const [one, other] = [scene.ended(own, "one"), scene.ended(own, "other")];
     scene.write("", "one");
@@ -76,7 +76,7 @@ suite("ExitWatch", () => {
     assert.equal(scene.monitorsEnded, 0);
   });
 
-  test("reports at once if the container ended earlier", async (t) => {
+  test("resolves immediately if the container has already exited", async (t) => {
     const scene = new Scene(t);
     assert.equal(scene.watch.statusOf("box"), undefined);
     scene.write("0");
@@ -84,19 +84,19 @@ suite("ExitWatch", () => {
     assert.equal(await scene.ended(own), 0);
   });
 
-  test("reports an unknown status if the process is gone and there is still no file at the next check", async (t) => {
+  test("reports an unknown exit code if the process is gone and no exit file appears by the next poll", async (t) => {
     const scene = new Scene(t);
-    const gone = { ...own, startTicks: own.startTicks + 1 }; // another process has the pid
+    const gone = { ...own, startTicks: own.startTicks + 1 }; // simulates PID reuse
     const ended = scene.ended(gone);
     await scene.look();
-    assert.equal(scene.monitorsEnded, 0, "the monitor gets some time");
+    assert.equal(scene.monitorsEnded, 0, "the monitor gets a grace period");
     await scene.look();
     assert.equal(await ended, null);
     assert.equal(scene.monitorsEnded, 1);
     assert.ok(!existsSync(join(scene.folder, "box")));
   });
 
-  test("reads the status from a zombie and writes it to the file", async (t) => {
+  test("reads the exit code from a zombie and writes the exit file", async (t) => {
     const ends: readonly (readonly [number, (pid: number, input: Writable) => unknown])[] = [
       [7, (_pid, input) => input.write("7\n")],
       [137, (pid) => process.kill(pid, "SIGKILL")],
@@ -112,7 +112,7 @@ suite("ExitWatch", () => {
     }
   });
 
-  test("reports nothing about a running process", async (t) => {
+  test("keeps waiting while the process is running", async (t) => {
     const scene = new Scene(t);
     const ended = scene.ended(own);
     for (let looks = 0; looks < 3; looks++) await scene.look();

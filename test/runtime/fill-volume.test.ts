@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fillVolume } from "../../src/runtime/fill-volume.ts";
 
-/** Runs `work` in a folder with an image's `root`, a volume, and a folder `outside` of both. */
+/** Defines a test that runs in a directory with an image root, a volume, and an `outside` directory. */
 function fillTest(
   name: string,
   work: (sh: (line: string) => string, fill: (target: string) => Promise<void>) => Promise<void>,
@@ -24,7 +24,7 @@ function fillTest(
 }
 
 fillTest(
-  "an empty volume gets the image's files with their owners, modes and times, but no devices",
+  "populates an empty volume from the image, preserving metadata and skipping devices",
   async (sh, fill) => {
     sh(`cd root/data; ln -s /nowhere link; touch "$(printf 'a\\377')"; chown -hR 70:71 .; chmod 700 .; chmod 4750 sub/file
     touch -d 2020-01-01 sub/file sub`);
@@ -37,13 +37,13 @@ fillTest(
   },
 );
 
-fillTest("a volume with a file stays as it is", async (sh, fill) => {
+fillTest("leaves a non-empty volume unchanged", async (sh, fill) => {
   sh("touch volume/_data/own");
   await fill("/data");
   assert.equal(sh("ls volume/_data"), "own");
 });
 
-fillTest("a link in the image does not lead to the host's files", async (sh, fill) => {
+fillTest("does not follow image symlinks to host files", async (sh, fill) => {
   sh(
     'ln -s "$PWD/outside" root/absolute; ln -s ../outside root/relative; ln -s loop root/loop; ln -s /data root/inside',
   );
@@ -55,7 +55,7 @@ fillTest("a link in the image does not lead to the host's files", async (sh, fil
 });
 
 fillTest(
-  "an interrupted copy is completed, replaces nothing, and follows no link that another container has put in its way",
+  "resumes an interrupted copy without overwriting files or following planted symlinks",
   async (sh, fill) => {
     sh(`touch volume/filling; echo whole > root/data/half; echo new | tee root/data/file root/data/own; cd volume/_data
     echo mine > own; ln -s ../../outside sub; ln -s ../../outside/file file; ln -s ../../outside/file .weft-partial`);
@@ -64,7 +64,7 @@ fillTest(
   },
 );
 
-fillTest("no later image completes a copy once a container has had the volume", async (sh, fill) => {
+fillTest("does not resume a copy once a container has used the volume", async (sh, fill) => {
   sh("touch volume/filling volume/_data/own");
   for (const target of ["/missing", "/data"]) await fill(target);
   assert.equal(sh("ls volume/_data"), "own");

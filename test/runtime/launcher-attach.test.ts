@@ -8,7 +8,7 @@ import { CommandStreams } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
 import { shell, withLauncher } from "./launcher-scene.ts";
 
-/** Collects the output of a command from each stream. */
+/** Collects a container's stdout and stderr. */
 async function heardBy(streams: CommandStreams): Promise<Readonly<Record<"stdout" | "stderr", string>>> {
   const heard = { stdout: "", stderr: "" };
   for await (const { stream, text } of streams.output())
@@ -16,8 +16,8 @@ async function heardBy(streams: CommandStreams): Promise<Readonly<Record<"stdout
   return heard;
 }
 
-suite("a client that is attached to a command", () => {
-  test("receives all output if it attached before the start", () =>
+suite("a client attached to a container", () => {
+  test("receives all output if it attaches before the container starts", () =>
     withLauncher(async (scene) => {
       const script = "echo begin; echo trouble >&2; head -c 1000000 /dev/zero | tr '\\0' x; echo end";
       const container = await scene.create({ command: shell(script) });
@@ -30,7 +30,7 @@ suite("a client that is attached to a command", () => {
       assert.equal(await container.exited, 0);
     }));
 
-  test("sends it input until the end of the input", () =>
+  test("forwards stdin until EOF", () =>
     withLauncher(async (scene) => {
       const container = await scene.create({ command: ["cat"], input: "attached" });
       const streams = scene.launcher.attach(container.id);
@@ -42,11 +42,11 @@ suite("a client that is attached to a command", () => {
       assert.equal(await container.exited, 0);
     }));
 
-  test("in a daemon holds no thread while it waits", () =>
+  test("does not tie up a libuv thread in the daemon while waiting for output", () =>
     withLauncher(async (scene) => {
       const container = await scene.create({ command: ["cat"], input: "attached" });
       const socket = join(scene.launcher.folderOf(container.id), "attach");
-      const clients = Array.from({ length: 5 }, () => new CommandStreams(socket, systemClock)); // Node has four threads
+      const clients = Array.from({ length: 5 }, () => new CommandStreams(socket, systemClock)); // the pool has 4 threads
       const heard = Promise.all(clients.map(heardBy));
       await stat(socket);
       await container.start();
@@ -55,7 +55,7 @@ suite("a client that is attached to a command", () => {
       assert.equal((await heard)[0]?.stdout, text);
     }));
 
-  test("can disconnect without stopping it", () =>
+  test("can detach without stopping the container", () =>
     withLauncher(async (scene) => {
       const container = await scene.create({
         command: shell("read line; echo $line; sleep 1000"),
@@ -71,13 +71,13 @@ suite("a client that is attached to a command", () => {
       assert.equal(await container.end({ graceMs: 0 }), 143);
     }));
 
-  test("cannot block its end by not reading", () =>
+  test("cannot keep the container from exiting by not reading its output", () =>
     withLauncher(async (scene) => {
       const container = await scene.create({ command: ["yes"] });
       const streams = scene.launcher.attach(container.id);
       await container.start();
       let [size, before] = [0, -1];
-      await until("the monitor waits for the client", () => {
+      await until("conmon blocks on the client", () => {
         [before, size] = [size, statSync(scene.launcher.logPath(container.id)).size];
         return size > 0 && size === before;
       });

@@ -7,10 +7,10 @@ import { processState } from "../../src/runtime/process-identity.ts";
 import { until } from "../e2e/until.ts";
 import { type LauncherScene, shell, sleeper, withLauncher } from "./launcher-scene.ts";
 
-/** Kills a container's process without the launcher. */
+/** Kills a container's process directly, bypassing the launcher. */
 async function kill({ process: identity }: Container): Promise<void> {
   process.kill(identity.pid, "SIGKILL");
-  await until("the process has ended", () => processState(identity).state === "gone");
+  await until("the process exits", () => processState(identity).state === "gone");
 }
 
 async function killMonitor(scene: LauncherScene, { id }: Container): Promise<void> {
@@ -22,8 +22,8 @@ function running(found: FoundContainer): Container {
   return found.state === "running" ? found.container : assert.fail(`the container is ${found.state}`);
 }
 
-suite("a container that an earlier process created is found", () => {
-  test("running", () =>
+suite("recovering containers after a daemon restart", () => {
+  test("finds a running container", () =>
     withLauncher(async (scene) => {
       const { id, process } = await scene.run(sleeper);
       const found = running(await (await scene.reopen()).find(id, process));
@@ -31,7 +31,7 @@ suite("a container that an earlier process created is found", () => {
       assert.equal(await found.end({ graceMs: 0 }), 143);
     }));
 
-  test("ended, with its status", () =>
+  test("reports the exit code of a container that has exited", () =>
     withLauncher(async (scene) => {
       const container = await scene.run(sleeper);
       const launcher = await scene.reopen();
@@ -39,7 +39,7 @@ suite("a container that an earlier process created is found", () => {
       assert.deepEqual(await launcher.find(container.id, container.process), { state: "ended", status: 137 });
     }));
 
-  test("ended, with its status, even if weft died before it could mark the start", () =>
+  test("reports the exit code even if weft crashed before recording the start", () =>
     withLauncher(async (scene) => {
       const container = await scene.create(sleeper);
       const launcher = await scene.reopen();
@@ -47,7 +47,7 @@ suite("a container that an earlier process created is found", () => {
       assert.deepEqual(await launcher.find(container.id, container.process), { state: "ended", status: 137 });
     }));
 
-  test("created, and is started then", () =>
+  test("starts a container that was created but not yet started", () =>
     withLauncher(async (scene) => {
       const { id, process } = await scene.create({ command: shell("echo begun; exit 4") });
       const found = running(await (await scene.reopen()).find(id, process));
@@ -55,7 +55,7 @@ suite("a container that an earlier process created is found", () => {
       assert.equal(await scene.printed(found), "begun");
     }));
 
-  test("never started, if it was killed together with its monitor", () =>
+  test("reports a created container as never started if it was killed along with conmon", () =>
     withLauncher(async (scene) => {
       const container = await scene.create(sleeper);
       const launcher = await scene.reopen();
@@ -64,7 +64,7 @@ suite("a container that an earlier process created is found", () => {
       assert.deepEqual(await launcher.find(container.id, container.process), { state: "never started" });
     }));
 
-  test("running without its monitor, and its end is reported", () =>
+  test("detects the exit of a running container whose conmon has died", () =>
     withLauncher(async (scene) => {
       const container = await scene.run(sleeper);
       const launcher = await scene.reopen();
@@ -76,7 +76,7 @@ suite("a container that an earlier process created is found", () => {
     }));
 });
 
-test("removeOthers removes unknown containers only", () =>
+test("removeOthers removes only unknown containers", () =>
   withLauncher(async (scene) => {
     const [known, other] = [await scene.run(sleeper), await scene.run(sleeper)];
     const launcher = await scene.reopen();

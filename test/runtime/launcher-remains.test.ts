@@ -6,8 +6,8 @@ import { newId, systemRandom } from "../../src/core/index.ts";
 import { findPrograms } from "../../src/runtime/index.ts";
 import { type CommandInit, sleeper, withLauncher } from "./launcher-scene.ts";
 
-suite("the files of a container", () => {
-  test("are kept for the next container with the same id, except for /run", () =>
+suite("container cleanup", () => {
+  test("keeps files outside /run when a container restarts with the same ID", () =>
     withLauncher(async (scene) => {
       const id = newId(systemRandom);
       const files = "/etc/written /tmp/written /run/written";
@@ -18,7 +18,7 @@ suite("the files of a container", () => {
       assert.match(printed, /^ls: \/run\/written: No such file or directory$/m);
     }));
 
-  test("are removed with the container, even if it runs", () =>
+  test("leaves nothing behind after removing a running, exited or created container", () =>
     withLauncher(async (scene) => {
       const [running, ended, made] = [
         await scene.run(sleeper),
@@ -37,13 +37,13 @@ suite("the files of a container", () => {
       assert.equal(await running.exited, 137);
     }));
 
-  test("are removed if the container could not start", () =>
+  test("cleans up a container that fails to start", () =>
     withLauncher(async (scene) => {
       const file = join(scene.folder, "file");
       writeFileSync(file, "");
       const failures: readonly (readonly [CommandInit, string])[] = [
         [{ command: ["no-such-program"] }, "COMMAND_NOT_FOUND"],
-        [{ command: [file] }, "COMMAND_NOT_FOUND"], // /tmp belongs to the container alone
+        [{ command: [file] }, "COMMAND_NOT_FOUND"], // the container has a private /tmp
         [{ command: ["/etc/passwd"] }, "COMMAND_NOT_EXECUTABLE"],
         [{ command: ["/etc"] }, "COMMAND_NOT_EXECUTABLE"],
         [{ command: [] }, "INVALID_COMMAND"],
@@ -60,7 +60,7 @@ suite("the files of a container", () => {
       }
     }));
 
-  test("are removed if a file of the sandbox is missing", () =>
+  test("cleans up if the sandbox's hosts file is missing", () =>
     withLauncher(async (scene) => {
       const files = [{ source: join(scene.folder, "hosts"), target: "/etc/hosts" }] as const;
       const sandbox = { ...scene.sandbox, files };
@@ -68,7 +68,7 @@ suite("the files of a container", () => {
       assert.deepEqual(scene.traces(), []);
     }));
 
-  test("do not prevent the next start after a failed one", () =>
+  test("can reuse a container ID after a failed start", () =>
     withLauncher(async (scene) => {
       const id = newId(systemRandom);
       await assert.rejects(scene.run({ id, command: ["no-such-program"] }), { code: "COMMAND_NOT_FOUND" });

@@ -10,18 +10,18 @@ import { until } from "../e2e/until.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { cgroupsOf } from "./cgroups-of.ts";
 
-/** The configuration of a test's command. The scene provides the sandbox. */
+/** Container options for a test. The fixture supplies the sandbox. */
 export type CommandInit = Omit<ContainerInit, "sandbox">;
 
-/** A command that runs a shell script. */
+/** Returns the argv that runs a shell script. */
 export const shell = (script: string) => ["busybox", "sh", "-c", script];
 
-/** A command that runs longer than any test. */
+/** Options for a container that outlives any test. */
 export const sleeper: CommandInit = { command: ["sleep", "1000"] };
 
-/** The real runtime and monitor, with a network namespace and a folder for one test. */
+/** A launcher that uses the real runtime and conmon, with a per-test network namespace and directory. */
 export class LauncherScene {
-  /** Contains the launcher's root folder and the test's own files. */
+  /** Holds the launcher's root directory and any files that the test creates. */
   readonly folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-launcher-"));
   readonly root = join(this.folder, "root");
   readonly sandbox: ContainerInit["sandbox"];
@@ -40,7 +40,7 @@ export class LauncherScene {
     return this.#launcher;
   }
 
-  /** Creates a new launcher, like the next process of weft after the last one has ended. */
+  /** Replaces the launcher to simulate a daemon restart. */
   async reopen(): Promise<Launcher> {
     await this.#launcher.close();
     this.#launcher = new Launcher({ root: this.root });
@@ -61,14 +61,14 @@ export class LauncherScene {
     return container;
   }
 
-  /** Runs a shell script to its end. Returns its status and output. */
+  /** Runs a shell script in a container and returns its exit code and output. */
   async shell(script: string, init: Partial<CommandInit> = {}): Promise<readonly [number | null, string]> {
     const container = await this.run({ command: shell(script), ...init });
     const status = await container.exited;
     return [status, await this.printed(container)];
   }
 
-  /** Returns the output of a command so far, from its log. */
+  /** Returns the output that a container has logged so far. */
   async printed({ id }: Container): Promise<string> {
     const log = await text(readLog(this.launcher.logPath(id)));
     return lines(log)
@@ -76,12 +76,12 @@ export class LauncherScene {
       .join("\n");
   }
 
-  /** Resolves when the output of a command contains `words`. */
+  /** Waits until a container's output contains `words`. */
   async hears(container: Container, words: string): Promise<void> {
     await until(`the output contains ${words}`, async () => (await this.printed(container)).includes(words));
   }
 
-  /** Lists what exists of containers: files, mounts, cgroups and monitors. */
+  /** Lists all container resources on the host: files, mounts, cgroups and conmon processes. */
   traces(): readonly string[] {
     const containers = join(this.root, "containers");
     const files = [
@@ -113,7 +113,7 @@ export class LauncherScene {
   }
 }
 
-/** Runs `work` with the real runtime and monitor. Fails if anything is left after all containers have been removed. */
+/** Runs `work` with a real launcher, then removes all containers and fails if anything leaked. */
 export async function withLauncher(work: (scene: LauncherScene) => Promise<void>): Promise<void> {
   await withNetns(1, async ([netns]) => {
     const scene = new LauncherScene(netns);
@@ -131,6 +131,6 @@ function commandOf(pid: string): string {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, "utf8").replaceAll("\0", " ").trim();
   } catch {
-    return ""; // removed in the meantime
+    return ""; // the process has exited
   }
 }

@@ -9,8 +9,8 @@ import { until } from "../e2e/until.ts";
 import { makeBusyboxRoot } from "./busybox-root.ts";
 import { type CommandInit, type LauncherScene, shell, sleeper, withLauncher } from "./launcher-scene.ts";
 
-suite("a command in a container", () => {
-  test("ends with its exit code, and has its host name, user, folder and limits", () =>
+suite("a container's process", () => {
+  test("reports its exit code and gets the configured hostname, user, working directory and ulimits", () =>
     withLauncher(async (scene) => {
       assert.deepEqual(await scene.shell("exit 7"), [7, ""]);
       const told = "hostname; id -u; pwd; ulimit -n; echo $GREETING; echo $$";
@@ -23,7 +23,7 @@ suite("a command in a container", () => {
       assert.deepEqual(await scene.shell(told, init), [0, "box\n1234\n/usr/share\n77\nhello\n1"]);
     }));
 
-  test("reports an out-of-memory kill, but only for the run that suffered it", () =>
+  test("reports an OOM kill and clears the flag on restart", () =>
     withLauncher(async (scene) => {
       const command = ["busybox", "dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"];
       const { id, exited } = await scene.run({ command, limits: { memoryBytes: 30 * 2 ** 20 } });
@@ -33,7 +33,7 @@ suite("a command in a container", () => {
       assert.deepEqual([await restarted.exited, scene.launcher.wasOomKilled(id)], [137, false]);
     }));
 
-  test("is ended by a signal, even if the kernel would discard the signal", () =>
+  test("exits on an unhandled fatal signal, even though the kernel ignores those for PID 1", () =>
     withLauncher(async (scene) => {
       for (const [signal, status] of [
         ["TERM", 143],
@@ -41,14 +41,14 @@ suite("a command in a container", () => {
         ["9", 137],
       ] as const) {
         const container = await scene.run(sleeper);
-        await container.kill("WINCH"); // does not end the command
+        await container.kill("WINCH"); // not fatal by default
         await container.kill(signal);
         assert.equal(await container.exited, status, signal);
         await container.kill("KILL");
       }
     }));
 
-  test("can handle a signal", () =>
+  test("can trap SIGTERM and exit gracefully", () =>
     withLauncher(async (scene) => {
       const command = shell("trap 'exit 5' TERM; echo ready; while :; do sleep 0.1; done");
       const container = await scene.run({ command });
@@ -57,7 +57,7 @@ suite("a command in a container", () => {
       assert.equal(await container.end({ graceMs: 0 }), 5);
     }));
 
-  test("is killed if it still runs after its grace period", () =>
+  test("is killed if it is still running after the grace period", () =>
     withLauncher(async (scene) => {
       const container = await scene.run({ command: shell("trap '' TERM; echo ready; sleep 1000; true") });
       await scene.hears(container, "ready");
@@ -68,13 +68,13 @@ suite("a command in a container", () => {
       giving.abort(new Error("given up later"));
       await assert.rejects(ending, { message: "given up later" });
       await until(
-        "the command still runs",
+        "the container is still running",
         async () => (await scene.launcher.processes(container.id)).length === 2,
       );
       assert.equal(await container.end({ graceMs: 10 }), 137);
     }));
 
-  test("can have its own root folder", () =>
+  test("can run on a custom rootfs without modifying it", () =>
     withLauncher(async (scene) => {
       const rootfs = makeBusyboxRoot(scene.folder);
       const told = "id -un; id -G; echo $HOME; ls /etc; touch /bin/new";
@@ -87,7 +87,7 @@ suite("a command in a container", () => {
     }));
 });
 
-/** Runs an additional program in a container, as the command line does. */
+/** Execs a process in a running container, as the CLI does. */
 async function execIn(scene: LauncherScene, { id, process }: Container, init: ExecInit) {
   const call = scene.launcher.exec(id, process, init);
   const file = join(scene.folder, "process.json");
@@ -95,7 +95,7 @@ async function execIn(scene: LauncherScene, { id, process }: Container, init: Ex
   return await promisify(execFile)(call.program, [...call.args, "--process", file, call.id]);
 }
 
-test("an additional program runs in a container", () =>
+test("exec runs a process in a running container", () =>
   withLauncher(async (scene) => {
     const container = await scene.run({ ...sleeper, environment: { A: "1", B: "1" } });
     const command = shell("echo $A $B $HOME $(id -u) $(pwd); cat /proc/1/cmdline | tr '\\0' ' '");
@@ -106,7 +106,7 @@ test("an additional program runs in a container", () =>
     await container.end({ graceMs: 0 });
   }));
 
-test("a folder of the host is mounted, and created if requested", () =>
+test("bind-mounts a host directory and creates it on request", () =>
   withLauncher(async (scene) => {
     const [data, made] = [join(scene.folder, "data"), join(scene.folder, "a", "b")];
     mkdirSync(data);

@@ -19,7 +19,7 @@ import { type LayersInit, layerOptions, prepareLayers } from "../../src/runtime/
 import { atEnd } from "../store/cleanup.ts";
 import { temporaryFolder } from "../store/temporary-folder.ts";
 
-/** Prepares the layers of a command, mounts them as the command sees them, and calls `look`. */
+/** Prepares and mounts a container's layers, then calls `look` with the resulting root. */
 function see<T>(folder: string, init: Partial<LayersInit>, look: (root: string) => T): T {
   const layers = prepareLayers(folder, { cwd: "/", hidden: [], ...init });
   const root = join(folder, "seen");
@@ -37,7 +37,7 @@ function see<T>(folder: string, init: Partial<LayersInit>, look: (root: string) 
   }
 }
 
-/** Creates a folder on the host with one file and another owner. Removes it after the test. */
+/** Creates a temporary host directory with one file and a non-root owner. */
 function hostFolder(t: TestContext, parent: string): string {
   const folder = mkdtempSync(join(parent, "weft-layers-"));
   atEnd(t, () => rmSync(folder, { recursive: true }));
@@ -52,8 +52,8 @@ const looksOf = (path: string) => {
   return `${uid}:${gid} ${mode.toString(8)}`;
 };
 
-suite("the host's files", () => {
-  test("are copied for the command, but /tmp is empty and /run has only folders", (t) => {
+suite("a container on the host's root filesystem", () => {
+  test("gets a copy-on-write view with an empty /tmp and only directories in /run", (t) => {
     const [inTmp, inRun] = [hostFolder(t, "/tmp"), hostFolder(t, "/run")];
     see(temporaryFolder(t), {}, (root) => {
       assert.equal(readFileSync(join(root, "etc/passwd"), "utf8"), readFileSync("/etc/passwd", "utf8"));
@@ -67,7 +67,7 @@ suite("the host's files", () => {
       assert.equal(readFileSync(join(folder, "file"), "utf8"), "of the host");
   });
 
-  test("are not visible in hidden folders, but in the folders next to them", (t) => {
+  test("sees hidden directories as empty and their siblings as usual", (t) => {
     const parent = hostFolder(t, "/var/tmp");
     const [hidden, other] = [join(parent, "hidden"), join(parent, "other")];
     for (const folder of [hidden, other]) mkdirSync(join(folder, "inner"), { recursive: true });
@@ -80,7 +80,7 @@ suite("the host's files", () => {
     });
   });
 
-  test("are visible in the working directory, even below /tmp, but not next to it", (t) => {
+  test("sees a working directory under /tmp but not its siblings", (t) => {
     const [cwd, other] = [hostFolder(t, "/tmp"), hostFolder(t, "/tmp")];
     see(temporaryFolder(t), { cwd }, (root) => {
       assert.equal(readFileSync(join(root, cwd, "file"), "utf8"), "of the host");
@@ -91,7 +91,7 @@ suite("the host's files", () => {
     assert.equal(readFileSync(join(cwd, "file"), "utf8"), "of the host");
   });
 
-  test("are not visible in the kernel's file systems, even as working directory", (t) => {
+  test("gets no overlay for a working directory in /proc, /sys or /dev", (t) => {
     const pointsFrom = (cwd: string) =>
       prepareLayers(temporaryFolder(t), { cwd, hidden: [] }).map(({ point }) => point);
     for (const cwd of ["/proc", "/proc/sys", "/sys", "/dev"])
@@ -99,8 +99,8 @@ suite("the host's files", () => {
   });
 });
 
-suite("a command's own files", () => {
-  test("are kept, and removed files stay removed", (t) => {
+suite("a container's writable layer", () => {
+  test("keeps written and deleted files across restarts", (t) => {
     const folder = temporaryFolder(t);
     const paths = ["etc/written", "tmp/written", "new"];
     see(folder, {}, (root) => {
@@ -113,7 +113,7 @@ suite("a command's own files", () => {
     });
   });
 
-  test("are not taken from an interrupted preparation", (t) => {
+  test("is rebuilt after an interrupted setup", (t) => {
     const hidden = hostFolder(t, "/var/tmp");
     const folder = temporaryFolder(t);
     const failing = { cwd: "/", hidden: ["no path\0", hidden] };
@@ -124,8 +124,8 @@ suite("a command's own files", () => {
   });
 });
 
-suite("a root folder of the command's own", () => {
-  test("is copied, and gets mount points", (t) => {
+suite("a custom rootfs", () => {
+  test("is overlaid with the standard mount points added", (t) => {
     const rootfs = hostFolder(t, "/tmp");
     mkdirSync(join(rootfs, "run"));
     writeFileSync(join(rootfs, "run", "file"), "of the folder");
@@ -137,7 +137,7 @@ suite("a root folder of the command's own", () => {
     });
   });
 
-  test("gets its own mount points in place of links that lead out", (t) => {
+  test("replaces escaping symlinks with real mount points", (t) => {
     const folder = temporaryFolder(t);
     const [rootfs, outside] = [join(folder, "rootfs"), join(folder, "outside")];
     for (const path of [rootfs, outside]) mkdirSync(path);
@@ -150,7 +150,7 @@ suite("a root folder of the command's own", () => {
     assert.deepEqual(readdirSync(outside), []);
   });
 
-  test("may have any name, and so may the folder for changes", (t) => {
+  test("supports special characters in the rootfs and upper directory paths", (t) => {
     const folder = temporaryFolder(t);
     for (const name of ["a:b", "a,b", "a\\b", "a\\:b\\,c\\\\d", "x,upperdir=y", " a b ", "ä\n"]) {
       const [rootfs, own] = [join(folder, `of ${name}`), join(folder, name)];
@@ -166,7 +166,7 @@ suite("a root folder of the command's own", () => {
   });
 });
 
-test("root can write to the top folder of an image, and nobody sees the image's own /dev", (t) => {
+test("makes an image's root directory writable by root and hides the image's /dev", (t) => {
   const layer = temporaryFolder(t);
   mkdirSync(join(layer, "dev"));
   symlinkSync("/proc/sys/kernel/core_pattern", join(layer, "dev/null"));

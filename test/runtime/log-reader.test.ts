@@ -8,36 +8,36 @@ import { temporaryFolder } from "../store/temporary-folder.ts";
 
 const firstSecond = Date.parse("2026-01-01T00:00:00Z");
 
-/** Returns log lines as a monitor writes them, one second apart. `F text` ends an output line, `P text` does not. */
+/** Formats conmon log entries one second apart. `F text` completes a line, and `P text` is partial. */
 function linesOf(texts: readonly string[], from = 0): string {
   const timeOf = (second: number) =>
     new Date(firstSecond + second * 1000).toISOString().replace("Z", "456789Z");
   return texts.map((text, index) => `${timeOf(from + index)} stdout ${text}\n`).join("");
 }
 
-/** Creates a log with these lines. */
+/** Writes a log file with the given entries and returns its path. */
 function logOf(t: TestContext, texts: readonly string[]): string {
   const path = join(temporaryFolder(t), "log");
   writeFileSync(path, linesOf(texts));
   return path;
 }
 
-/** Returns the lines of a log without time and stream, such as `F text`. */
+/** Strips the timestamp and stream from each log entry, leaving for example `F text`. */
 const textsOf = (log: string) =>
   log
     .split("\n")
     .slice(0, -1)
     .map((line) => line.split(" ").slice(2).join(" "));
 
-/** Reads a log until the reader returns. */
+/** Collects all entries that the log reader yields. */
 async function read(path: string, options: LogOptions = {}): Promise<readonly string[]> {
   const pieces: Buffer[] = [];
   for await (const piece of readLog(path, options)) pieces.push(piece);
   return textsOf(Buffer.concat(pieces).toString());
 }
 
-suite("a container's log", () => {
-  test("is read from the last output lines on, even if they have several pieces", async (t) => {
+suite("reading container logs", () => {
+  test("tail counts whole lines, even if they span several entries", async (t) => {
     const path = logOf(t, ["F one", "P tw", "P o", "F !", "F ", "P thr", "F ee"]);
     const tails: readonly (readonly [number, readonly string[]])[] = [
       [0, []],
@@ -47,11 +47,10 @@ suite("a container's log", () => {
       [4, ["F one", "P tw", "P o", "F !", "F ", "P thr", "F ee"]],
       [99, ["F one", "P tw", "P o", "F !", "F ", "P thr", "F ee"]],
     ];
-    for (const [tail, texts] of tails)
-      assert.deepEqual(await read(path, { tail }), texts, `the last ${tail}`);
+    for (const [tail, texts] of tails) assert.deepEqual(await read(path, { tail }), texts, `tail=${tail}`);
   });
 
-  test("is read from one time to another", async (t) => {
+  test("filters entries by since and until", async (t) => {
     const path = logOf(t, ["F 0", "F 1", "F 2", "F 3"]);
     const spans: readonly (readonly [number | undefined, number | undefined, string])[] = [
       [undefined, undefined, "0123"],
@@ -75,7 +74,7 @@ suite("a container's log", () => {
     }
   });
 
-  test("may be empty, and may have lines longer than a chunk", async (t) => {
+  test("handles an empty log and lines longer than a chunk", async (t) => {
     assert.deepEqual(await read(logOf(t, [])), []);
     assert.deepEqual(await read(logOf(t, []), { tail: 5 }), []);
     const texts = ["F short", `F ${"x".repeat(200_000)}`, `F ${"y".repeat(65_536)}`, "F last"];
@@ -84,13 +83,13 @@ suite("a container's log", () => {
     assert.deepEqual(await read(path, { tail: 3 }), texts.slice(1));
   });
 
-  test("is read without an incomplete last line", async (t) => {
+  test("omits an incomplete last line", async (t) => {
     const path = logOf(t, ["F whole"]);
     appendFileSync(path, "2026-01-01T00:00:01.000000000Z stdout F ha");
     assert.deepEqual(await read(path), ["F whole"]);
   });
 
-  test("that is missing causes an error and leaves no watcher", async (t) => {
+  test("throws for a missing log without leaking a watcher", async (t) => {
     const path = join(temporaryFolder(t), "log");
     const watchers = () => process.getActiveResourcesInfo().filter((name) => name === "FSEventWrap").length;
     const before = watchers();
@@ -100,9 +99,9 @@ suite("a container's log", () => {
   });
 });
 
-/** Reads a log that grows. The test requests each piece. */
+/** Follows a growing log one chunk at a time. */
 class Follower {
-  /** Reports the end of the command. */
+  /** Signals that the container has exited. */
   end = () => {};
   readonly #pieces: AsyncGenerator<Buffer, void>;
 
@@ -113,15 +112,15 @@ class Follower {
     this.#pieces = readLog(path, { follow: true, ended, ...options });
   }
 
-  /** Returns the next lines, or undefined if the reader has returned. */
+  /** Returns the next lines, or undefined at the end of the stream. */
   async next(): Promise<readonly string[] | undefined> {
     const { value } = await this.#pieces.next();
     return value === undefined ? undefined : textsOf(value.toString());
   }
 }
 
-suite("a log that is followed", () => {
-  test("yields new lines until the command has ended", async (t) => {
+suite("following container logs", () => {
+  test("yields new lines until the container exits", async (t) => {
     const path = logOf(t, ["F one", "F two"]);
     const follower = new Follower(path, { tail: 1 });
     assert.deepEqual(await follower.next(), ["F two"]);
@@ -134,7 +133,7 @@ suite("a log that is followed", () => {
     assert.equal(await follower.next(), undefined);
   });
 
-  test("continues with the file that replaces it", async (t) => {
+  test("switches to the new file when the log is replaced", async (t) => {
     const path = logOf(t, ["F old"]);
     const follower = new Follower(path);
     assert.deepEqual(await follower.next(), ["F old"]);
@@ -148,7 +147,7 @@ suite("a log that is followed", () => {
     assert.equal(await follower.next(), undefined);
   });
 
-  test("yields all lines of the old file, whenever a new one replaces it", async (t) => {
+  test("loses no lines from the old file, regardless of when it is replaced", async (t) => {
     const path = logOf(t, ["F begin"]);
     const follower = new Follower(path);
     assert.deepEqual(await follower.next(), ["F begin"]);
@@ -165,7 +164,7 @@ suite("a log that is followed", () => {
     assert.equal(await follower.next(), undefined);
   });
 
-  test("ends without an error if the signal fires, even before the start", async (t) => {
+  test("stops cleanly on abort, even if the signal was already aborted", async (t) => {
     const path = logOf(t, []);
     const giving = new AbortController();
     const follower = new Follower(path, { signal: giving.signal });
@@ -176,14 +175,14 @@ suite("a log that is followed", () => {
   });
 });
 
-suite("a rotated log", () => {
+suite("rotated container logs", () => {
   function rotate(path: string, generation: number, texts: readonly string[]): void {
     writeFileSync(`${path}.tmp`, linesOf(texts));
     renameSync(`${path}.tmp`, path);
     linkSync(path, `${path}.${generation}`);
   }
 
-  test("is read in order, and a tail spans files", async (t) => {
+  test("reads files in order and tails across them", async (t) => {
     const path = logOf(t, []);
     const all = ["F a", "F b", "F c", "F d", "F e"];
     rotate(path, 9, all.slice(0, 2));
@@ -194,7 +193,7 @@ suite("a rotated log", () => {
     for (let tail = 1; tail <= 6; tail++) assert.deepEqual(await read(path, { tail }), all.slice(-tail));
   });
 
-  test("reaches a slow follower without gaps or duplicates", async (t) => {
+  test("delivers every line exactly once to a slow follower", async (t) => {
     const path = logOf(t, ["F b"]);
     writeFileSync(`${path}.1`, linesOf(["F a"]));
     const follower = new Follower(path, { tail: 1 });

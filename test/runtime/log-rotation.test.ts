@@ -9,7 +9,7 @@ import { temporaryFolder } from "../store/temporary-folder.ts";
 
 const contents = (path: string) => logGenerations(path).map((n) => readFileSync(`${path}.${n}`, "utf8"));
 
-test("keeps the newest files that conmon replaces, even after a flood of writes", async (t) => {
+test("keeps the most recent log files as conmon replaces them, even after a burst of writes", async (t) => {
   const path = join(temporaryFolder(t), "log");
   prepareLog(path, { logBytes: 4096, logFiles: 3 });
   writeFileSync(path, "1");
@@ -30,7 +30,7 @@ test("keeps the newest files that conmon replaces, even after a flood of writes"
   }
 });
 
-test("rotates the log of a crash loop in which no single run reaches the limit", (t) => {
+test("rotates a crash-looping container's log even if no single run reaches the size limit", (t) => {
   const path = join(temporaryFolder(t), "log");
   for (const output of "abcdefg") {
     prepareLog(path, { logBytes: 2, logFiles: 2 });

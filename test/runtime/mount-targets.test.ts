@@ -9,7 +9,7 @@ import { findRuntime } from "../../src/runtime/programs.ts";
 import { makeBusyboxRoot } from "./busybox-root.ts";
 import { shell, withLauncher } from "./launcher-scene.ts";
 
-/** The links in the root file system and in the volume at /data, the target of a second mount, and whether it is allowed. */
+/** Each case: symlinks in the rootfs and the /data volume, a mount target, and whether it is allowed. */
 const cases: readonly (readonly [Readonly<Record<string, string>>, string, boolean])[] = [
   [{}, "/v", true],
   [{}, "/dev/shm", true],
@@ -31,7 +31,7 @@ const cases: readonly (readonly [Readonly<Record<string, string>>, string, boole
   [{ "root/v": "/data/w", "volume/w": ".." }, "/v", false],
 ];
 
-test("rejects a mount that links redirect to /, /dev, /proc or /sys", async (t) => {
+test("rejects a mount that symlinks redirect to /, /dev, /proc or /sys", async (t) => {
   for (const [links, target, isAllowed] of cases) {
     const directory = mkdtempSync(join(tmpdir(), "weft-targets-"));
     t.after(() => rmSync(directory, { recursive: true }));
@@ -46,7 +46,7 @@ test("rejects a mount that links redirect to /, /dev, /proc or /sys", async (t) 
   }
 });
 
-test("a link that changes its meaning after the mount cannot make a read-only mount writable", () =>
+test("a symlink that resolves differently after mounting cannot make a read-only mount writable", () =>
   withLauncher(async (scene) => {
     const rootfs = makeBusyboxRoot(scene.folder);
     for (const path of ["a", "b", "p/q/r", "../host/sub"]) mkdirSync(join(rootfs, path), { recursive: true });
@@ -72,7 +72,7 @@ test("a link that changes its meaning after the mount cannot make a read-only mo
     }
   }));
 
-test("a link that is swapped in after the check reaches neither /dev nor the host", (t) =>
+test("a symlink swapped in after validation cannot reach /dev or the host", (t) =>
   withLauncher(async (scene) => {
     const rootfs = makeBusyboxRoot(scene.folder);
     const at = (name: string) => join(scene.folder, name);
@@ -102,7 +102,7 @@ test("a link that is swapped in after the check reaches neither /dev nor the hos
     assert.deepEqual(readdirSync(at("host")), []);
   }));
 
-test("checks the targets before filling a volume, after filling it, and at each restart", () =>
+test("validates mount targets before and after populating a volume, and on every restart", () =>
   withLauncher(async (scene) => {
     const rootfs = makeBusyboxRoot(scene.folder);
     const source = join(scene.folder, "volume/_data");

@@ -24,7 +24,7 @@ const sandbox: ContainerInit["sandbox"] = {
   info: () => ({ containerId: "", hostname: "box", domainName: "" }),
 };
 
-/** Returns the configuration of `serve` in a sandbox. */
+/** Returns the OCI config for a container that runs `serve`. */
 function configOf(init: Partial<ContainerInit> = {}, facts: Partial<ContainerFacts> = {}) {
   const layers = [{ point: "/", lower: "/", upper: "/own/upper", work: "/own/work" }];
   return ociConfig(
@@ -35,7 +35,7 @@ function configOf(init: Partial<ContainerInit> = {}, facts: Partial<ContainerFac
 
 type Config = ReturnType<typeof configOf>;
 
-/** Returns the mount points in order, without those that every container has. */
+/** Returns the mount targets in order, excluding the default mounts. */
 function ownTargets({ mounts }: Pick<Config, "mounts">): readonly string[] {
   const usual = configOf({ sandbox: { ...sandbox, files: [] } }).mounts.map(({ destination }) => destination);
   return mounts.map(({ destination }) => destination).filter((target) => !usual.includes(target));
@@ -43,8 +43,8 @@ function ownTargets({ mounts }: Pick<Config, "mounts">): readonly string[] {
 
 const bind = (target: string): MountInit => ({ type: "bind", source: "/data", target });
 
-suite("the configuration of a container", () => {
-  test("has the requested limits and no others", () => {
+suite("OCI config", () => {
+  test("sets only the requested resource limits", () => {
     const limits: readonly (readonly [ContainerInit["limits"], object])[] = [
       [undefined, {}],
       [{}, {}],
@@ -60,7 +60,7 @@ suite("the configuration of a container", () => {
     }
   });
 
-  test("has the requested ulimits, and a default for open files", () => {
+  test("sets the requested ulimits and a default for nofile", () => {
     const nproc = { name: "nproc", soft: 10, hard: 20 };
     const asked = (init: Partial<ContainerInit>) =>
       configOf(init).process.rlimits.map(({ type, soft }) => `${type} ${soft}`);
@@ -73,7 +73,7 @@ suite("the configuration of a container", () => {
     });
   });
 
-  test("names the user; only root has capabilities from the start", () => {
+  test("sets the user and grants effective capabilities only to root", () => {
     const names = defaultCapabilities.map((name) => `CAP_${name}`);
     const ofRoot = configOf().process;
     assert.deepEqual(ofRoot.user, { uid: 0, gid: 0, additionalGids: [] });
@@ -87,7 +87,7 @@ suite("the configuration of a container", () => {
     });
   });
 
-  test("has default variables, which the requested ones override", () => {
+  test("sets default environment variables and lets the user override them", () => {
     const path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     assert.deepEqual(configOf({}, { user: ann }).process.env, [path, "HOSTNAME=box", "HOME=/home/ann"]);
     assert.deepEqual(configOf({ terminal: true }).process.env, [
@@ -106,7 +106,7 @@ suite("the configuration of a container", () => {
     ]);
   });
 
-  test("has the host's name if the sandbox has none, and a domain if the sandbox has one", () => {
+  test("falls back to the host's hostname and sets a domain name only if configured", () => {
     const named = (hostname: string, domainName: string) =>
       configOf({ sandbox: { ...sandbox, info: () => ({ containerId: "", hostname, domainName }) } });
     assert.notEqual(named("", "").hostname, "");
@@ -114,7 +114,7 @@ suite("the configuration of a container", () => {
     assert.deepEqual(named("box", "example.test").linux.sysctl, { "kernel.domainname": "example.test" });
   });
 
-  test("starts the init program with the command as arguments", () => {
+  test("wraps the command with the init binary", () => {
     const { process, mounts } = configOf({ command: ["serve", "-v"] }, { initProgram: "/usr/bin/tini" });
     assert.deepEqual(process.args, ["/run/init", "--", "serve", "-v"]);
     const init = mounts.find(({ destination }) => destination === "/run/init");
@@ -122,7 +122,7 @@ suite("the configuration of a container", () => {
     assert.ok(init?.options.includes("ro"));
   });
 
-  test("restricts a command unless it is privileged", () => {
+  test("confines a container unless it is privileged", () => {
     const facts = ({ mounts, linux, process }: Config) => ({
       sys: mounts.find(({ destination }) => destination === "/sys")?.options.includes("ro"),
       dev: mounts.find(({ destination }) => destination === "/dev")?.type,
@@ -142,7 +142,7 @@ suite("the configuration of a container", () => {
     assert.equal(configOf({ privileged: true, seccomp }).linux.seccomp?.defaultAction, "SCMP_ACT_LOG");
   });
 
-  test("masks the throttle counters of the CPUs that have them", (t) => {
+  test("masks each CPU's thermal_throttle directory", (t) => {
     const folder = mkdtempSync(join(tmpdir(), "weft-cpus-"));
     t.after(() => rmSync(folder, { recursive: true }));
     for (const path of [
@@ -161,14 +161,14 @@ suite("the configuration of a container", () => {
     );
   });
 
-  test("makes the root read-only if requested", () => {
+  test("makes the rootfs read-only on request", () => {
     assert.deepEqual(configOf().root, { path: "/own/root", readonly: false });
     assert.deepEqual(configOf({ readOnly: true }).root, { path: "/own/root", readonly: true });
   });
 });
 
-suite("the mounts of a container", () => {
-  test("come after those of their parent folders, and before the sandbox's files", () => {
+suite("OCI config mounts", () => {
+  test("mounts parents before children, and /etc/hosts and resolv.conf last", () => {
     const mounts = ["/a/b/c", "/a", "/etc", "/a/b"].map(bind);
     const layers = ["/", "/home"].map((point) => ({ point, lower: point, upper: "/u", work: "/w" }));
     assert.deepEqual(ownTargets(configOf({ mounts }, { layers })), [
@@ -182,7 +182,7 @@ suite("the mounts of a container", () => {
     ]);
   });
 
-  test("are covered by the kernel's file systems, unless the operator placed them there", () => {
+  test("mounts /proc, /dev and /sys after user mounts, except those that target a path inside them", () => {
     const order = ["/data", "/etc/hosts", "/proc", "/dev", "/sys", "/dev/log"];
     const { mounts } = configOf({ mounts: ["/dev/log", "/data"].map(bind) });
     assert.deepEqual(
@@ -191,13 +191,13 @@ suite("the mounts of a container", () => {
     );
   });
 
-  test("can replace a file of the sandbox", () => {
+  test("lets a bind mount override /etc/hosts", () => {
     const { mounts } = configOf({ mounts: [bind("/etc/hosts")] });
     const sources = mounts.filter(({ destination }) => destination === "/etc/hosts").map((one) => one.source);
     assert.deepEqual(sources, ["/data"]);
   });
 
-  test("have the requested options", () => {
+  test("applies the requested mount options", () => {
     const optionsOf = (mount: MountInit) =>
       configOf({ mounts: [mount] }).mounts.find(({ destination }) => destination === mount.target)?.options;
     assert.deepEqual(optionsOf(bind("/data")), ["rbind", "rprivate"]);
@@ -219,13 +219,13 @@ suite("the mounts of a container", () => {
     ]);
   });
 
-  test("include a new /run, unless the container has a root folder of its own", () => {
+  test("mounts a fresh /run unless the container has a custom rootfs", () => {
     const hasRun = ({ mounts }: Config) => mounts.some(({ destination }) => destination === "/run");
     assert.equal(hasRun(configOf()), true);
     assert.equal(hasRun(configOf({ rootfs: "/srv/root" })), false);
   });
 
-  test("are refused at / and at relative paths", () => {
+  test("rejects relative paths and a target of /", () => {
     for (const target of ["/", "//", "/a/..", "/./"])
       assert.throws(() => configOf({ mounts: [bind(target)] }), {
         code: "INVALID_OPTION",
@@ -243,11 +243,11 @@ suite("the mounts of a container", () => {
   });
 });
 
-suite("a command that cannot start", () => {
+suite("container validation", () => {
   const check = (init: Partial<ContainerInit>) =>
     checkContainer((any) => ({ sandbox: any, command: ["serve"], ...init }));
 
-  test("is refused before anything is created", () => {
+  test("rejects an empty command or NUL characters before creating anything", () => {
     check({});
     const none = "no command: it should be a program and its arguments";
     for (const [init, message] of [

@@ -8,8 +8,8 @@ import { until } from "../e2e/until.ts";
 import { type LauncherScene, sleeper, withLauncher } from "./launcher-scene.ts";
 
 /**
- * Runs `work` with a runtime that replaces one of its commands by a shell script. In the script, `"$@"` runs the
- * original command.
+ * Runs `work` with a runc wrapper that runs `script` for the given subcommand. In the script, `"$@"` invokes
+ * the real runtime.
  */
 async function withRuntime(
   { folder }: LauncherScene,
@@ -35,8 +35,8 @@ async function withRuntime(
   }
 }
 
-suite("a runtime", () => {
-  test("that does not create a container within a minute is killed", () =>
+suite("misbehaving OCI runtimes", () => {
+  test("kills a runtime that takes over a minute to create a container", () =>
     withLauncher(async (scene) => {
       const began = join(scene.folder, "began");
       const clock: Clock = {
@@ -57,7 +57,7 @@ suite("a runtime", () => {
       });
     }));
 
-  test("that reports a start too early is not trusted, because signals would get lost", () =>
+  test("waits for the exec if the runtime reports the start early, so that signals are not lost", () =>
     withLauncher((scene) =>
       withRuntime(scene, "start", '"$@" >/dev/null 2>&1 & exit 0', async () => {
         const { process } = await scene.run(sleeper);

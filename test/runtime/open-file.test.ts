@@ -8,9 +8,9 @@ import { openPseudoTerminal } from "../../src/kernel/index.ts";
 import { blockingFile, type OpenFile, PolledFile, writerOf } from "../../src/runtime/open-file.ts";
 import { withFolder } from "../api/http-fixture.ts";
 
-const noPause = { sleep: () => assert.fail("it pauses") };
+const noPause = { sleep: () => assert.fail("unexpected sleep") };
 
-test("the pauses of a read double up to 32 ms, and a write makes them short again", async (t) => {
+test("read polling backs off exponentially to 32 ms and resets after a write", async (t) => {
   const { master, slave } = openPseudoTerminal({ columns: 80, rows: 24 });
   const pauses: number[] = [];
   const file: PolledFile = new PolledFile(master, {
@@ -30,7 +30,7 @@ test("the pauses of a read double up to 32 ms, and a write makes them short agai
   assert.deepEqual(pauses.slice(0, 10), [1, 2, 4, 8, 16, 32, 32, 1, 2, 4]);
 });
 
-test("an error other than EAGAIN ends the attempts", async () => {
+test("does not retry errors other than EAGAIN", async () => {
   const file = new PolledFile(openSync("/dev/full", constants.O_WRONLY), noPause);
   await assert.rejects(file.write(Buffer.from("x")), { code: "ENOSPC" }).finally(() => file.close());
 });
@@ -39,11 +39,11 @@ for (const [kind, fileOf] of [
   ["polled", (fd: number) => new PolledFile(fd, noPause)],
   ["blocking", blockingFile],
 ] as const)
-  test(`a closed ${kind} file leaves the next file with its number alone`, () =>
+  test(`a closed ${kind} file does not touch a file that reuses its descriptor`, () =>
     withFolder(async (folder) => {
       const file = fileOf(openSync(join(folder, "first"), "w+"));
       file.close();
-      const next = openSync(join(folder, "next"), "w+"); // the kernel gives out the lowest free number
+      const next = openSync(join(folder, "next"), "w+"); // reuses the lowest free descriptor
       const outcomes = await Promise.allSettled([
         file.write(Buffer.from("input")),
         file.read(Buffer.alloc(1)),
@@ -57,7 +57,7 @@ for (const [kind, fileOf] of [
       closeSync(next);
     }));
 
-test("a writer cuts its input, writes what a short write has left, and reports the end last", async () => {
+test("a writer chunks its input, resumes after short writes, and signals EOF last", async () => {
   const events: string[] = [];
   const file: OpenFile = {
     async write(bytes) {

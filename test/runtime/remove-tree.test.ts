@@ -8,7 +8,7 @@ import { suite, test } from "node:test";
 import { removeTree } from "../../src/runtime/remove-tree.ts";
 import { until } from "../e2e/until.ts";
 
-/** Runs `work` with a folder. Afterwards only `kept` may be left in it. */
+/** Runs `work` in a temporary directory and asserts that only `kept` remains afterward. */
 async function withFolder(work: (folder: string) => Promise<void>): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), "weft-remove-"));
   try {
@@ -23,8 +23,8 @@ async function withFolder(work: (folder: string) => Promise<void>): Promise<void
 }
 
 /**
- * Creates nested folders, each with a file, a link and a second folder. Uses another process, which changes its
- * directory.
+ * Creates deeply nested directories, each with a file, a symlink and a side directory. Runs in a child
+ * process because it needs chdir.
  */
 function makeDeep(folder: string, levels: number): void {
   const program = `
@@ -40,8 +40,8 @@ function makeDeep(folder: string, levels: number): void {
   execFileSync(process.execPath, ["--eval", program], { cwd: folder });
 }
 
-suite("removeTree removes", () => {
-  test("a folder with all contents, but not the targets of its links", () =>
+suite("removeTree", () => {
+  test("removes a directory recursively without following symlinks", () =>
     withFolder(async (folder) => {
       const tree = join(folder, "tree");
       mkdirSync(join(tree, "a", "b"), { recursive: true });
@@ -50,14 +50,14 @@ suite("removeTree removes", () => {
       await removeTree(tree);
     }));
 
-  test("a file, and accepts a missing path", () =>
+  test("removes a single file and ignores a missing path", () =>
     withFolder(async (folder) => {
       writeFileSync(join(folder, "file"), "");
       await removeTree(join(folder, "file"));
       await removeTree(join(folder, "nothing"));
     }));
 
-  test("long paths whose names are not valid UTF-8", () =>
+  test("removes long paths that are not valid UTF-8", () =>
     withFolder(async (folder) => {
       const nest =
         'name=$(printf "\\377%0200d" 0); mkdir tree; for level in $(seq 25); do mkdir top; mv tree "top/$name"; mv top tree; done';
@@ -65,7 +65,7 @@ suite("removeTree removes", () => {
       await removeTree(join(folder, "tree"));
     }));
 
-  test("paths longer than PATH_MAX", () =>
+  test("removes paths longer than PATH_MAX", () =>
     withFolder(async (folder) => {
       const tree = join(folder, "tree");
       mkdirSync(tree);
@@ -75,10 +75,10 @@ suite("removeTree removes", () => {
       const watcher = watch(folder, (_event, name) => touched.add(name));
       await removeTree(tree);
       writeFileSync(join(folder, "last"), "");
-      await until("all paths are removed", () => touched.has("last"));
+      await until("the watcher has seen all events", () => touched.has("last"));
       watcher.close();
       rmSync(join(folder, "last"));
-      // Files next to the folder would stay for ever after a crash.
+      // Temporary files must stay inside the tree, or a crash would leak them.
       assert.deepEqual([...touched], ["tree", "last"]);
     }));
 });

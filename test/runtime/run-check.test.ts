@@ -8,7 +8,7 @@ import { type ExecProcess, runCheck } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
 import { type LauncherScene, shell, sleeper, withLauncher } from "./launcher-scene.ts";
 
-/** Starts a container whose PID 1 never reaps. A check times out as soon as it prints "stuck". */
+/** Starts a container whose PID 1 never reaps. Its health checks time out on printing "stuck". */
 async function containerIn(scene: LauncherScene) {
   const container = await scene.run(sleeper);
   const exec = checkRunner(scene.launcher, container.id, container.process);
@@ -24,7 +24,7 @@ async function containerIn(scene: LauncherScene) {
   };
 }
 
-test("a check that times out leaves no process, zombie or runtime", () =>
+test("a timed-out health check leaks no processes, zombies or runtime instances", () =>
   withLauncher(async (scene) => {
     const { check, pidsWithZombies, runtimes } = await containerIn(scene);
     const hang = "(echo stuck; exec sleep 600)";
@@ -44,7 +44,7 @@ test("a check that times out leaves no process, zombie or runtime", () =>
     assert.deepEqual([pidsWithZombies(), runtimes()], [["1"], []]);
   }));
 
-test("a check keeps its exit code, and only its own background processes are killed", () =>
+test("a health check returns its exit code and kills only its own background processes", () =>
   withLauncher(async (scene) => {
     const { check, running } = await containerIn(scene);
     assert.equal(await check("exit 3"), 3);
@@ -55,22 +55,22 @@ test("a check keeps its exit code, and only its own background processes are kil
     const [first, second] = [new AbortController(), new AbortController()];
     const killed = assert.rejects(check("exec sleep 600", first));
     const bystander = assert.rejects(check("exec sleep 600", second));
-    await until("both run", async () => (await running()) >= 3);
+    await until("both checks are running", async () => (await running()) >= 3);
     first.abort();
     await killed;
-    await until("only the bystander remains", async () => (await running()) === 2);
+    await until("only the second check remains", async () => (await running()) === 2);
     second.abort();
     await bystander;
   }));
 
-test("a process that evades the cleanup cannot keep the runtime alive", () =>
+test("a process that escapes cleanup cannot keep the runtime alive", () =>
   withLauncher(async (scene) => {
     const { check, runtimes } = await containerIn(scene);
     await Promise.allSettled([check("env -i setsid /bin/sh -c 'echo stuck; exec sleep 600' & wait")]);
     await until("the runtime exits", () => runtimes().length === 0);
   }));
 
-test("output is throttled by size and by number of chunks", async () => {
+test("throttles health check output by size and chunk count", async () => {
   for (const [chunks, bytes, expectedPauses] of [
     [10, 100, 0],
     [1280, 1, 10],

@@ -10,7 +10,7 @@ function allowedWith(...capabilities: readonly string[]): readonly string[] {
     .flatMap(({ names }) => names);
 }
 
-/** For each capability, a system call that is refused without it. */
+/** System calls that are denied without a capability, keyed by that capability. */
 const allowedBy: Readonly<Record<string, readonly string[]>> = {
   SYS_ADMIN: ["mount", "umount2", "open_tree", "fsopen", "clone", "setns", "unshare", "clone3"],
   DAC_READ_SEARCH: ["open_by_handle_at"],
@@ -26,7 +26,7 @@ const allowedBy: Readonly<Record<string, readonly string[]>> = {
 };
 
 suite("the default seccomp profile", () => {
-  test("allows a privileged call only with its capability", () => {
+  test("allows a privileged syscall only with the matching capability", () => {
     for (const [capability, names] of Object.entries(allowedBy)) {
       const others = Object.keys(allowedBy).filter((other) => other !== capability && other !== "SYS_ADMIN");
       for (const name of names)
@@ -38,7 +38,7 @@ suite("the default seccomp profile", () => {
     }
   });
 
-  test("denies whatever it does not list, with any capabilities", () => {
+  test("denies unlisted syscalls regardless of capabilities", () => {
     assert.equal(defaultSeccomp([]).defaultAction, "SCMP_ACT_ERRNO");
     const allowed = allowedWith(...Object.keys(allowedBy));
     assert.ok(allowed.includes("read"));
@@ -46,14 +46,14 @@ suite("the default seccomp profile", () => {
       assert.ok(!allowed.includes(name), name);
   });
 
-  test("denies clone with new namespaces, and makes libraries fall back from clone3", () => {
+  test("denies clone with namespace flags and returns ENOSYS for clone3 so that libc falls back", () => {
     const ruleFor = (name: string) => defaultSeccomp([]).syscalls.find(({ names }) => names.includes(name));
     assert.deepEqual(ruleFor("clone")?.args, [{ index: 0, op: "SCMP_CMP_MASKED_EQ", value: 0x7e02_0000 }]);
     assert.equal(ruleFor("clone3")?.errnoRet, os.constants.errno.ENOSYS);
   });
 });
 
-/** Returns the names of the rules that apply to a command with these capabilities. Each rule has one name. */
+/** Returns the syscall names from the rules that apply with the given capabilities. */
 function rulesFor(syscalls: readonly object[], capabilities: readonly string[] = []): readonly string[] {
   const profile = { defaultAction: "SCMP_ACT_ERRNO", syscalls };
   return parseSeccomp(JSON.stringify(profile), capabilities).syscalls.flatMap(({ names }) => names);
@@ -62,7 +62,7 @@ function rulesFor(syscalls: readonly object[], capabilities: readonly string[] =
 const ownArch = { x64: "amd64", arm64: "arm64" }[process.arch as "x64" | "arm64"] ?? process.arch;
 const [major = 0, minor = 0] = os.release().split(".").map(Number.parseFloat);
 
-/** A condition, the capabilities of the command, and whether the condition is true. */
+/** Each case: a rule condition, the container's capabilities, and whether the condition matches. */
 const conditions: readonly (readonly [object, readonly string[], boolean])[] = [
   [{ caps: ["CAP_SYS_ADMIN"] }, ["SYS_ADMIN"], true],
   [{ caps: ["CAP_SYS_ADMIN"] }, ["CHOWN"], false],
@@ -75,8 +75,8 @@ const conditions: readonly (readonly [object, readonly string[], boolean])[] = [
   [{ minKernel: `${major + 1}.0` }, [], false],
 ];
 
-suite("a system call filter of the user's", () => {
-  test("has Docker's rules if their condition is true and their exclusion is not", () => {
+suite("a custom seccomp profile", () => {
+  test("applies Docker's includes and excludes conditions", () => {
     for (const [condition, capabilities, isMet] of conditions) {
       const rules = [
         { names: ["included"], action: "SCMP_ACT_ALLOW", includes: condition },
@@ -87,7 +87,7 @@ suite("a system call filter of the user's", () => {
     }
   });
 
-  test("requires all parts of a condition, but only one part of an exclusion", () => {
+  test("includes a rule if all conditions match and excludes it if any does", () => {
     const condition = { caps: ["CAP_SYS_ADMIN", "CAP_BPF"], arches: [ownArch] };
     const rule = { names: ["bpf"], action: "SCMP_ACT_ALLOW" };
     assert.deepEqual(rulesFor([{ ...rule, includes: condition }], ["BPF"]), []);
@@ -96,7 +96,7 @@ suite("a system call filter of the user's", () => {
     assert.deepEqual(rulesFor([{ ...rule, includes: {}, excludes: {} }]), ["bpf"]);
   });
 
-  test("loses the fields that only Docker's format has", () => {
+  test("strips Docker-specific fields", () => {
     const profile = {
       defaultAction: "SCMP_ACT_ERRNO",
       defaultErrnoRet: 1,
@@ -117,7 +117,7 @@ suite("a system call filter of the user's", () => {
     });
   });
 
-  test("is unchanged if it is in the OCI's format", () => {
+  test("passes an OCI-format profile through unchanged", () => {
     const filter: SeccompFilter = {
       defaultAction: "SCMP_ACT_ALLOW",
       architectures: ["SCMP_ARCH_RISCV64"],
@@ -133,7 +133,7 @@ suite("a system call filter of the user's", () => {
     assert.deepEqual(parseSeccomp(JSON.stringify(filter), []), filter);
   });
 
-  test("is refused if it is invalid", () => {
+  test("rejects invalid JSON and malformed profiles", () => {
     const incomplete = "invalid seccomp profile: it needs a defaultAction and a list of syscalls";
     for (const [text, message] of [
       ["", "invalid seccomp profile: Unexpected end of JSON input"],

@@ -7,32 +7,32 @@ import { type ProcessSnapshot, signalEffect, wouldEnd } from "../../src/runtime/
 
 const { signals } = os.constants;
 
-/** Returns a snapshot of a process with SIGTERM (15) in one of its sets. */
+/** Returns a process snapshot with SIGTERM (15) set in the given signal mask. */
 function lookWith(field: string): ProcessSnapshot {
   const sets = ["SigBlk", "SigIgn", "SigCgt"];
   const lines = sets.map((name) => `${name}:\t${name === field ? "0000000000004000" : "0000000000000000"}`);
   return { status: lines.join("\n"), calls: ["running"] };
 }
 
-suite("a signal", () => {
-  test("ends a process by default", () => {
+suite("predicting a signal's effect", () => {
+  test("an unhandled SIGTERM or SIGINT is fatal", () => {
     assert.equal(signalEffect(lookWith("none"), signals.SIGTERM), "ends");
     assert.equal(signalEffect(lookWith("SigCgt"), signals.SIGINT), "ends");
   });
 
-  test("does not end a process that handles, ignores or blocks it", () => {
+  test("a caught, ignored or blocked signal is not fatal", () => {
     assert.equal(signalEffect(lookWith("SigCgt"), signals.SIGTERM), "reaches");
     assert.equal(signalEffect(lookWith("SigIgn"), signals.SIGTERM), "reaches");
     assert.equal(signalEffect(lookWith("SigBlk"), signals.SIGTERM), "blocked");
   });
 
-  test("does not end a process if that is not its default action", () => {
+  test("a signal whose default action is ignore or stop is not fatal", () => {
     for (const signal of ["SIGCHLD", "SIGWINCH", "SIGSTOP"] as const) {
       assert.equal(signalEffect(lookWith("none"), signals[signal]), "reaches");
     }
   });
 
-  test("is checked against running processes", async () => {
+  test("reads the signal dispositions of real processes", async () => {
     const sleeper = spawn("sleep", ["1000"]);
     const exit = once(sleeper, "exit");
     await once(sleeper, "spawn");

@@ -5,7 +5,7 @@ import { statusOfWait } from "../../src/runtime/exit-watch.ts";
 import { parseSignal } from "../../src/runtime/index.ts";
 
 suite("signals", () => {
-  test("are parsed by name and number", () => {
+  test("parses signal names and numbers", () => {
     for (const [text, number] of [
       ["TERM", 15],
       ["SIGTERM", 15],
@@ -20,21 +20,21 @@ suite("signals", () => {
     }
   });
 
-  test("are refused if they do not exist", () => {
+  test("rejects unknown signals", () => {
     for (const text of ["", "0", "65", "SIG", "FOO", "RTMIN+31", "RTMIN-1", "RTMAX+1", "15x", "-1"]) {
       assert.throws(() => parseSignal(text), { code: "INVALID_SIGNAL", message: `Invalid signal: ${text}` });
     }
   });
 });
 
-test("statusOfWait converts a status of wait(2)", () => {
+test("statusOfWait converts a wait(2) status to an exit code", () => {
   assert.equal(statusOfWait(0), 0);
   assert.equal(statusOfWait(7 << 8), 7);
   assert.equal(statusOfWait(9), 137);
   assert.equal(statusOfWait(11 | 0x80), 139); // with a core dump
 });
 
-test("a failed start has the exit status that Docker gives it", () => {
+test("maps start failures to Docker's exit codes", () => {
   assert.equal(startFailureNumber(new WeftError("COMMAND_NOT_FOUND", "")), 127);
   assert.equal(startFailureNumber(new WeftError("COMMAND_NOT_EXECUTABLE", "")), 126);
   assert.equal(startFailureNumber(new WeftError("LAUNCH", "")), 125);

@@ -10,7 +10,7 @@ import { TestClock } from "../cnm/deterministic.ts";
 import { until } from "../e2e/until.ts";
 import { atEnd } from "../store/cleanup.ts";
 
-/** Starts a shell that executes the next line of its input. */
+/** Starts a shell that waits for one line on stdin and evaluates it. */
 async function waitingShell(t: TestContext): Promise<readonly [ProcessIdentity, ChildProcess]> {
   const child = spawn("sh", ["-c", 'echo ready; read -r line; eval "$line"'], {
     stdio: ["pipe", "pipe", "ignore"],
@@ -25,20 +25,20 @@ async function waitingShell(t: TestContext): Promise<readonly [ProcessIdentity, 
 }
 
 suite("startCommand", () => {
-  test("waits until the process executes the command", async (t) => {
+  test("waits until the process execs the container's command", async (t) => {
     const [shell, child] = await waitingShell(t);
     const clock = new TestClock();
     const begun = startCommand(shell, async () => {}, clock);
-    await until("the process has been checked", () => clock.sleeps.length === 1);
+    await until("the first poll finishes", () => clock.sleeps.length === 1);
     child.stdin?.write("exec sleep 1000\n");
     const words = () => readFileSync(`/proc/${shell.pid}/cmdline`, "utf8");
-    await until("the process executes another program", () => words().startsWith("sleep"));
+    await until("the shell execs sleep", () => words().startsWith("sleep"));
     clock.wakeAll();
     await begun;
     assert.equal(clock.sleeps.length, 1);
   });
 
-  test("stops waiting if the process has ended, or after one second", async (t) => {
+  test("stops waiting when the process exits or after one second", async (t) => {
     const [shell, child] = await waitingShell(t);
     await startCommand(shell, async () => {}, { sleep: async () => {} });
     await startCommand(shell, async () => void child.stdin?.write("exit\n"), systemClock);

@@ -3,7 +3,7 @@ import { suite, test } from "node:test";
 import type { ErrorCode } from "../../src/core/index.ts";
 import { startError } from "../../src/runtime/start-error.ts";
 
-/** The output of a runtime, and weft's message if the command was `serve`. */
+/** Runtime output, with the error code and message expected when the command is `serve`. */
 type Captured = readonly [printed: string, code: ErrorCode, message: string];
 
 const runc = (text: string) => `time="2026-12-19T00:38:39Z" level=error msg="${text}"`;
@@ -56,7 +56,7 @@ const ofRunc: readonly Captured[] = [
   [runc("container does not exist"), "LAUNCH", "container does not exist"],
 ];
 
-/** Output of crun 1.8.1, from `crun create` and `crun exec`. A folder as program is "not permitted". */
+/** Output of crun 1.8.1, from `crun create` and `crun exec`. Executing a directory gives EPERM. */
 const ofCrun: readonly Captured[] = [
   [
     "executable file `serve` not found in $PATH: No such file or directory",
@@ -80,7 +80,7 @@ const ofCrun: readonly Captured[] = [
 
 suite("startError", () => {
   for (const [runtime, table] of Object.entries({ runc: ofRunc, crun: ofCrun })) {
-    test(`understands the output of ${runtime}`, () => {
+    test(`classifies ${runtime} error output`, () => {
       for (const [printed, code, message] of table) {
         const error = startError(printed, "serve");
         assert.deepEqual([error.code, error.message], [code, message], printed);
@@ -88,13 +88,13 @@ suite("startError", () => {
     });
   }
 
-  test("uses the last line, after warnings", () => {
+  test("uses the last line and ignores earlier warnings", () => {
     const warning = 'time="2026-12-19T00:38:39Z" level=warning msg="something else"';
     const error = startError(`${warning}\n${runc("container does not exist")}\n`);
     assert.equal(error.message, "container does not exist");
   });
 
-  test("decodes names as Go quotes them", () => {
+  test("decodes Go-quoted strings", () => {
     const printed = runc(
       String.raw`runc create failed: unable to start container process: exec: \"/a\\\"b\\\\c\\nd\\a\": stat /a\"b\\c\nd\a\v\x01\U000e0001ä\u200b: no such file or directory`,
     );
@@ -107,7 +107,7 @@ suite("startError", () => {
     );
   });
 
-  test("keeps the runtime's message if the program is unknown", () => {
+  test("keeps the runtime's message if no command name is given", () => {
     const printed = "executable file `serve` not found in $PATH: No such file or directory";
     assert.equal(startError(printed).message, printed);
   });

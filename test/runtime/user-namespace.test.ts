@@ -9,8 +9,8 @@ import {
 
 const adding = (...add: readonly string[]): Privileges => ({ capabilities: { add } });
 
-suite("the user namespace of a command", () => {
-  test("is needed for NET_ADMIN, unless the command has power over the host anyway", () => {
+suite("container user namespaces", () => {
+  test("requires a user namespace for NET_ADMIN unless the container already has host-level privileges", () => {
     for (const [privileges, expected] of [
       [{}, false],
       [adding("SYS_TIME"), false],
@@ -29,7 +29,7 @@ suite("the user namespace of a command", () => {
       assert.equal(needsUserNamespace(privileges), expected, JSON.stringify(privileges));
   });
 
-  test("is that of its sandbox, for every command without power over the host", () => {
+  test("joins the sandbox's user namespace unless the container has host-level privileges", () => {
     for (const [privileges, sandbox, expected] of [
       [adding("NET_ADMIN"), { userNamespace: true }, true],
       [{}, { userNamespace: true }, true],
@@ -44,7 +44,7 @@ suite("the user namespace of a command", () => {
     assert.throws(() => entersUserNamespace(adding("NET_ADMIN"), {}), { code: "INVALID_CAPABILITY" });
   });
 
-  test("makes some capabilities idle, of which only the added ones are reported", () => {
+  test("reports explicitly added capabilities that have no effect in a user namespace", () => {
     assert.deepEqual(idleCapabilities(adding("NET_ADMIN", "SYS_PTRACE")), []);
     assert.deepEqual(idleCapabilities(adding("NET_ADMIN", "sys_nice", "MKNOD")), ["SYS_NICE", "MKNOD"]);
   });

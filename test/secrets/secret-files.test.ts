@@ -9,7 +9,7 @@ import { SecretFiles } from "../../src/secrets/index.ts";
 
 const [task, secret] = ["a", "b"].map((digit) => digit.repeat(64)) as [Id, Id]; // hexadecimal digits
 
-test("a task's secrets are read-only mounts of files in memory that cannot be swapped, until it ends", async (t) => {
+test("mounts a task's secrets read-only from unswappable memory and removes them with the task", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "weft-secrets-"));
   mountPrivateFolder(join(root, "run"));
   t.after(() => {

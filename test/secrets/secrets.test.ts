@@ -17,7 +17,7 @@ const service = (Name: string, fields: Partial<ServiceSpecInput>) =>
 async function secretWorld() {
   const world = await worldOf(2);
   const manager = { store: world.store, clock: world.parts.clock, random: seededRandom("secrets") };
-  const node = { manager } as unknown as ClusterNode; // the operations use no other part
+  const node = { manager } as unknown as ClusterNode; // only `manager` is used
   const deploy = async (text: string, Labels = {}) => {
     const services = [service("db", { Secrets: [{ Name: "key" }] }), service("other", {})];
     const changes = await world.services.deploy({
@@ -39,11 +39,11 @@ async function secretWorld() {
   };
 }
 
-test("no node gets a copy of a table with secrets", () => {
+test("replicates secret tables only to managers", () => {
   assert.deepEqual(new Set(secretFeature.tables.map(({ audience }) => audience)), new Set(["managers"]));
 });
 
-test("users create, list and remove secrets and configs, and read only configs", async () => {
+test("creates, lists and removes secrets and configs, and reveals only config data", async () => {
   const { world, secrets, configs, versions } = await secretWorld();
   const { Id } = await secrets.create(secret("key", "hush", { tier: "db" }));
   await configs.create(secret("key", "loud"));
@@ -68,7 +68,7 @@ test("users create, list and remove secrets and configs, and read only configs",
   assert.equal(versions(), "hush");
 });
 
-test("a secret that cannot be is refused", async () => {
+test("rejects duplicate or invalid secrets", async () => {
   const { secrets, deploy } = await secretWorld();
   await secrets.create(secret("key"));
   await secrets.create(secret("largest", "x".repeat(500 * 1024)));
@@ -83,7 +83,7 @@ test("a secret that cannot be is refused", async () => {
   await assert.rejects(deploy("mine"), /secret key: it exists, but is no part of stack app/);
 });
 
-test("each secret and config of a task has a file of its own", async () => {
+test("mounts each secret and config as a separate file", async () => {
   const { world, secrets, configs } = await secretWorld();
   await secrets.create(secret("key"));
   const { Id } = await configs.create(secret("key"));
@@ -120,7 +120,7 @@ test("each secret and config of a task has a file of its own", async () => {
     await assert.rejects(world.services.create(service("bad", fields)), reason);
 });
 
-test("other data in a stack makes a version and replaces the tasks; a version stays while a rollback can reach it", async () => {
+test("deploying new secret data adds a version, replaces tasks and keeps the old one for rollback", async () => {
   const { world, deploy, secrets, versions } = await secretWorld();
   const read = () => {
     const {
@@ -145,12 +145,12 @@ test("other data in a stack makes a version and replaces the tasks; a version st
   assert.equal(versions(), "three");
 });
 
-test("a node gets only the secrets and the login of a task that it should run", async () => {
+test("a node can fetch secrets and registry credentials only for its own active tasks", async () => {
   const { world, secrets } = await secretWorld();
   const { store, services } = world;
   const [own, foreign] = [await secrets.create(secret("own")), await secrets.create(secret("foreign"))].map(
     ({ Id }) => Id as Id,
-  ); // an id
+  );
   const login = { Registry: "example.org", Username: "ann", Password: "hush" };
   const { id: serviceId } = await services.create(service("db", { Secrets: [{ Name: "own" }] }), [
     { ...login, Registry: "docker.io" },
@@ -183,7 +183,7 @@ test("a node gets only the secrets and the login of a task that it should run", 
   assert.deepEqual(loginTable.list(store), []);
 });
 
-test("a task that has failed for want of a login does not wait for its restart delay when the login comes", async () => {
+test("skips the restart delay once missing registry credentials are supplied", async () => {
   const world = await worldOf(1);
   world.fault = ({ spec }) => (spec.hasLogin ? undefined : "unauthorized");
   const { spec } = await world.services.create(service("db", { Restart: { Delay: 3600 } }));
@@ -195,7 +195,7 @@ test("a task that has failed for want of a login does not wait for its restart d
   assert.equal(world.running.length, 1);
 });
 
-test("a service rolls back to a removed secret once its user has created it again", async () => {
+test("rolls back to a spec with a removed secret only after the secret is recreated", async () => {
   const { world, secrets } = await secretWorld();
   await secrets.create(secret("key"));
   await world.services.create(service("db", { Secrets: [{ Name: "key" }] }));

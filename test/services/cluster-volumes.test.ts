@@ -45,7 +45,7 @@ async function threeHosts() {
   };
 }
 
-test("a service goes to its existing volume, and each notice is printed once", async () => {
+test("schedules a service on the node that has its volume, and prints each warning once", async () => {
   const { scene, services, run, addVolume, update, list } = await threeHosts();
   addVolume(3);
   const { Warnings } = await run(services.createService(specWith("db", [volume()])));
@@ -61,7 +61,7 @@ test("a service goes to its existing volume, and each notice is printed once", a
   await assert.rejects(services.releaseVolume("data", {}), /bound to host1, host3/);
 });
 
-test("a volume that has disappeared is recreated only after its release", async () => {
+test("recreates a missing volume only after it is released", async () => {
   const { scene, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await assert.rejects(run(services.releaseVolume("data", {})), { code: "VOLUME_IN_USE" });
@@ -75,7 +75,7 @@ test("a volume that has disappeared is recreated only after its release", async 
   assert.match((await list()).join(), /^host\d present db.1$/);
 });
 
-test("after a node is lost, a release sends the task to the restored copy", async () => {
+test("releasing a lost node's volume moves the task to the node with the restored copy", async () => {
   const { scene, services, run, addVolume, list } = await threeHosts();
   addVolume(2);
   await run(services.createService(specWith("db", [volume()])));
@@ -102,7 +102,7 @@ test("after a node is lost, a release sends the task to the restored copy", asyn
   assert.deepEqual(scene.counts(), [0, 0, 1]);
 });
 
-test("an external network volume binds nothing, and its writer moves on shutdown but not on a daemon crash", async () => {
+test("a task on an external network volume is not pinned, and moves on shutdown but not on a daemon crash", async () => {
   const { scene, services, run, addVolume, list } = await threeHosts();
   for (const number of [2, 3])
     addVolume(number, specWith("db", [nfs]).Container.Command.Mounts[0]?.Volume?.Options);
@@ -118,7 +118,7 @@ test("an external network volume binds nothing, and its writer moves on shutdown
   assert.deepEqual(scene.counts(), [0, 0, 1]);
 });
 
-test("only the operator chooses between copies, or returns to a released one", async () => {
+test("requires --to to choose between volume copies or return to a released one", async () => {
   const { scene, services, run, addVolume, update } = await threeHosts();
   const release = (to?: string) => run(services.releaseVolume("data", { to }));
   const restart = async () => {
@@ -146,7 +146,7 @@ test("only the operator chooses between copies, or returns to a released one", a
   assert.deepEqual(await restart(), [1, 0, 0]);
 });
 
-test("data can move back into a new volume on a node that it was released from", async (t) => {
+test("a volume can move back to a node it was released from if it is recreated there", async (t) => {
   const { scene, services, run, addVolume, update } = await threeHosts();
   const copyTo = (number: number) => {
     const directory = mkdtempSync(join(tmpdir(), "weft-volume-"));
@@ -165,7 +165,7 @@ test("data can move back into a new volume on a node that it was released from",
   }
 });
 
-test("a release fails while a node that may have the new copy does not respond", async () => {
+test("fails a volume release while a node that may have the new copy is unreachable", async () => {
   const { scene, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await update({ Replicas: 0 });

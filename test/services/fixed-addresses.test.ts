@@ -18,7 +18,7 @@ async function update(scene: ServiceScene, name: string, fields: Partial<Service
   await scene.cluster.during(services.update(name, ServiceSpec.parse({ ...spec, ...fields }), version));
 }
 
-/** Returns the hosts whose containers have an address. */
+/** Returns the names of the running hosts that have a container with `address`. */
 function hostsWith({ cluster }: ServiceScene, address: string): readonly string[] {
   return cluster.hosts
     .filter(
@@ -40,7 +40,7 @@ const vipsOf = ({ manager }: ServiceScene) =>
 const fixedIn = ({ manager }: ServiceScene) =>
   [...fixedTable.entries(manager.store).keys()].map((key) => key.slice(65));
 
-test("a service gets the VIP that the user has chosen, also from a node's spare addresses, and frees its former one", async () => {
+test("assigns a requested VIP, even from a node's spare addresses, and releases the previous one", async () => {
   const scene = await ServiceScene.create(2);
   assert.equal(await scene.run(2, "box"), "10.0.0.1");
   await scene.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
@@ -50,7 +50,7 @@ test("a service gets the VIP that the user has chosen, also from a node's spare 
   assert.deepEqual(vipsOf(scene), ["db 10.0.0.4", "web 10.0.0.80"]);
 });
 
-test("a choice of addresses that cannot work is refused, and changes nothing", async () => {
+test("rejects invalid or conflicting static IPs without changing any state", async () => {
   const scene = await ServiceScene.create(1);
   await scene.run(1, "box");
   await scene.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.80"], ...at("10.0.0.53") });
@@ -83,7 +83,7 @@ test("a choice of addresses that cannot work is refused, and changes nothing", a
   assert.deepEqual([vipsOf(scene), fixedIn(scene)], [["web 10.0.0.80"], ["10.0.0.53"]]);
 });
 
-test("a task keeps its address when its node is drained or lost, and no other container gets it", async () => {
+test("a static IP follows its task off a drained or lost node and stays reserved for it", async () => {
   const scene = await ServiceScene.create(3);
   const drain = (number: number) =>
     scene.cluster.during(scene.manager.updateNode(scene.idOf(number), { availability: "drain" }));
@@ -119,7 +119,7 @@ test("a task keeps its address when its node is drained or lost, and no other co
   assert.deepEqual(fixedIn(scene), []);
 });
 
-test("no service of a stack gets an address by chance that a later one has chosen", async () => {
+test("does not auto-assign an address that a later service in the stack requests", async () => {
   const scene = await ServiceScene.create(1);
   const services = [
     { Container: { ...at("").Container, Networks } },
@@ -132,7 +132,7 @@ test("no service of a stack gets an address by chance that a later one has chose
   assert.deepEqual(vipsOf(scene), ["s0 10.0.0.3", "s1 10.0.0.4", "s2 10.0.0.2"]);
 });
 
-test("a worker gets a fixed address only for its own task, whatever it says that it has", async () => {
+test("denies a worker a static IP unless it runs the task, even if it claims to hold the address", async () => {
   const scene = await ServiceScene.create(2);
   await scene.serve("db", { ...at("10.0.0.53"), Constraints: ["node.hostname==host1"] });
   await scene.serve("other", { Constraints: ["node.hostname==host2"] });
@@ -149,12 +149,12 @@ test("a worker gets a fixed address only for its own task, whatever it says that
   }
 });
 
-test("a task that its returning node revives gets its address back from its successor", async () => {
+test("a task revived after a partition reclaims its static IP from its replacement", async () => {
   const scene = await ServiceScene.create(3);
   await scene.serve("db", {
     ...at("10.0.0.53"),
     Constraints: ["node.role==worker"],
-    Ports: [{ Published: 80, Target: 80 }], // nobody listens, so a task takes 30 s to run
+    Ports: [{ Published: 80, Target: 80 }], // no listener, so startup takes 30 s
   });
   await scene.pass(45);
   for (const other of [1, 3]) scene.cluster.cut(scene.host(2), scene.host(other));
@@ -173,7 +173,7 @@ test("a task that its returning node revives gets its address back from its succ
   );
 });
 
-test("addresses pass between the services of a stack in one deployment, while their tasks still have them", async () => {
+test("moves in-use static IPs between a stack's services in a single deployment", async () => {
   const scene = await ServiceScene.create(2);
   const deploy = async (...services: readonly (readonly [string, number, number])[]) => {
     const specs = services.map(([Name, task, vip]) =>
@@ -205,7 +205,7 @@ test("addresses pass between the services of a stack in one deployment, while th
   });
 });
 
-test("a task with a fixed address starts on a node that needs the last free address", async () => {
+test("starts a task with a static IP on a node that needs the subnet's last free address", async () => {
   const scene = await ServiceScene.create(2);
   await scene.cluster.during(
     scene.host(1).node.networks.create({ ...front, name: "tiny", subnets: [{ subnet: "10.82.0.0/29" }] }),

@@ -15,14 +15,14 @@ function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: stri
   );
 }
 
-test("a service with NET_ADMIN cannot use the routing mesh, and is warned of idle capabilities", () => {
+test("rejects NET_ADMIN with the routing mesh, and warns about ineffective capabilities", () => {
   assert.deepEqual(check(["SYS_NICE"], "ingress"), []);
   assert.deepEqual(check(["NET_ADMIN"], "host"), []);
   assert.throws(() => check(["NET_ADMIN"], "ingress"), /publish with mode=host/);
   assert.match(check(["NET_ADMIN", "SYS_NICE"], "host").join(), /^SYS_NICE will have no effect/);
 });
 
-test("an engine's tasks with NET_ADMIN may use the routing mesh, and the user is warned of their power", () => {
+test("allows NET_ADMIN with the routing mesh for image-based tasks, with a security warning", () => {
   assert.deepEqual(check([], "ingress", "pihole"), []);
   assert.match(check(["NET_ADMIN"], "ingress", "pihole").join(), /can enter every network on its node/);
 });
@@ -32,7 +32,7 @@ test("a service cannot have both an image and a rootfs", () => {
   assert.throws(() => checkContainer(spec), /both an image and a rootfs/);
 });
 
-test("a list of tasks is whole, also if a service goes between its slices", async () => {
+test("returns a complete task list even if a service is removed during the listing", async () => {
   const scene = await ServiceScene.create(1);
   const services = Services.of(scene.manager);
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
@@ -50,11 +50,11 @@ test("a list of tasks is whole, also if a service goes between its slices", asyn
   const listing = findTasks(scene.host(1).node, {});
   const { store } = scene.manager;
   const get = store.get.bind(store);
-  store.get = (key) => (key.endsWith(template) ? undefined : get(key)); // as after the service's removal
+  store.get = (key) => (key.endsWith(template) ? undefined : get(key)); // simulate service removal
   assert.equal((await listing).length, 1001);
 });
 
-test("a node that has taken another's hostname has one name in tasks, nodes and answers", async () => {
+test("a node with a duplicate hostname has the same unique name in tasks, nodes and RPC responses", async () => {
   const scene = await ServiceScene.create(1);
   const { node } = scene.host(1);
   const own = node.records.own ?? assert.fail();

@@ -37,7 +37,7 @@ async function twoHosts() {
   };
 }
 
-test("users create, list, update, roll back and remove services, and see their tasks and output", async () => {
+test("creates, lists, updates, rolls back and removes services, and shows their tasks and logs", async () => {
   const { scene, services, onWorker, during } = await twoHosts();
   await assert.rejects(onWorker.createService(specOf("web")), { code: "NOT_A_MANAGER" });
   await services.createService(specOf("web", "front", { Replicas: 2, Labels: { tier: "front" } }));
@@ -82,7 +82,7 @@ test("users create, list, update, roll back and remove services, and see their t
   await assert.rejects(services.service("web"), { code: "SERVICE_NOT_FOUND" });
 });
 
-test("the removal of a stack waits for its tasks, and leaves a network that another service uses", async () => {
+test("stack removal waits for its tasks and keeps a network that another service uses", async () => {
   const { scene, services, during } = await twoHosts();
   const Networks = ["shop_a", "shop_b"].map((Name) => ({ Name, Driver: "overlay" }));
   await services.deployStack(
@@ -113,7 +113,7 @@ test("the removal of a stack waits for its tasks, and leaves a network that anot
   await assert.rejects(services.removeStack("shop", signal), { code: "STACK_NOT_FOUND" });
 });
 
-test("the removal of a stack does not wait for the tasks of its next deployment", async () => {
+test("stack removal does not wait for the tasks of a concurrent redeploy", async () => {
   const { scene, services, during } = await twoHosts();
   const stack = StackSpec.parse({ Networks: [], Services: [specOf("shop_web")] });
   await services.deployStack("shop", stack);
@@ -124,7 +124,7 @@ test("the removal of a stack does not wait for the tasks of its next deployment"
   assert.deepEqual(await during(removal), [{ Kind: "service", Name: "shop_web", Action: "removed" }]);
 });
 
-test("users filter the tasks of all services, and learn where a task runs and who is a manager", async () => {
+test("filters tasks across services, and points users to a task's node or to a manager", async () => {
   const { scene, services, onWorker } = await twoHosts();
   const on = (host: string) => ({ Constraints: [`node.hostname==${host}`] });
   await services.createService(specOf("web", "front", { ...on("host2"), Labels: { tier: "front" } }));
@@ -157,7 +157,7 @@ test("users filter the tasks of all services, and learn where a task runs and wh
   assert.deepEqual([where(1, "we"), where(2, "webs.1"), where(1, "")], ["", "", ""]);
 });
 
-test("a creation and an update warn of an alias that is another service's name", async () => {
+test("create and update warn when an alias collides with another service's name", async () => {
   const { services } = await twoHosts();
   const withAliases = (name: string, ...Aliases: string[]) =>
     specOf(name, "front", {
@@ -172,7 +172,7 @@ test("a creation and an update warn of an alias that is another service's name",
   assert.deepEqual(Warnings, [warning("old", "db")]);
 });
 
-test("a task is listed with its image and its own ports", async () => {
+test("lists a task with its image and host-mode ports", async () => {
   const { scene, services } = await twoHosts();
   const own = { Published: 81, Target: 80, Protocol: "tcp", Mode: "host" } as const;
   const Ports = [own, { Published: 82, Target: 80 }];
@@ -183,7 +183,7 @@ test("a task is listed with its image and its own ports", async () => {
   assert.deepEqual([task?.Image, task?.Ports], [`nginx:1@${digest}`, [own]]);
 });
 
-test("tasks are listed by service and slot with the newest first, and a waiting task says what it waits for", async () => {
+test("sorts tasks by service and slot, newest first, and shows why a task is waiting", async () => {
   const { scene, services } = await twoHosts();
   await services.createService(specOf("web", "front", { Replicas: 2 }));
   await services.createService(specOf("db"));
@@ -204,7 +204,7 @@ test("tasks are listed by service and slot with the newest first, and a waiting 
 });
 
 for (const way of ["create", "update", "deploy"] as const)
-  test(`a network that a service's ${way} makes hides no machine that the service names`, async () => {
+  test(`a network auto-created by ${way} avoids the service's DNS server and extra host IPs`, async () => {
     const { scene, services } = await twoHosts();
     const Container = {
       Command: { Args: ["serve"] },
@@ -217,14 +217,14 @@ for (const way of ["create", "update", "deploy"] as const)
       await services.createService(specOf("web"));
       await services.updateService("web", spec, 1);
     }
-    // The stack's first service makes the network, and its second one names the machines.
+    // The first service triggers network creation, but the second has the IPs to avoid.
     const Services = [specOf("first", "ingress"), spec];
     if (way === "deploy") await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
     const ingress = scene.manager.networks().find(({ name }) => name === "ingress");
     assert.equal(ingress?.subnets[0]?.subnet, "10.0.3.0/24");
   });
 
-test("a service's later images are pinned with the login that it keeps, unless the user brings one", async () => {
+test("resolves image digests with the service's stored credentials unless new ones are given", async () => {
   const scene = await ServiceScene.create(1);
   const users: unknown[] = [];
   const services = new HostServices(
@@ -254,7 +254,7 @@ test("a service's later images are pinned with the login that it keeps, unless t
   assert.deepEqual(users, ["ann", "ann", "ann", "bob"]);
 });
 
-test("a client that follows a service gets its tasks once, then only those that change, and an end when it is removed", async () => {
+test("the progress stream sends all tasks, then only changes, and ends when the service is removed", async () => {
   const { scene, services, during } = await twoHosts();
   await during(services.createService(specOf("web", "front", { Replicas: 3 })));
   await during(services.createService(specOf("other")));

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { RegistryAccess, ServiceSpec } from "../../src/api/index.ts";
 import { pinImage } from "../../src/services/pin-image.ts";
 
-const [old, now] = ["a", "b"].map((digit) => `@sha256:${digit.repeat(64)}`) as [string, string]; // one for each digit
+const [old, now] = ["a", "b"].map((digit) => `@sha256:${digit.repeat(64)}`) as [string, string]; // one per digit
 const specOf = (Image: string) => ServiceSpec.parse({ Name: "web", Container: { Command: { Image } } });
 
 const cases = [
@@ -27,7 +27,7 @@ const cases = [
   ["app", "app", "always", "is away", "app", /each node runs its own copy/],
 ] as const;
 
-test("a service gets the digest of its image, and keeps the one that it has while the registry is away", async () => {
+test("pins the image to a digest, and keeps the current digest if the registry is unreachable", async () => {
   for (const [image, former, Resolve, registry, expected, warning = /^$/] of cases) {
     const digestOf = async () =>
       registry === "answers" ? now.slice(1) : Promise.reject(new Error("no route"));
@@ -42,7 +42,7 @@ test("a service gets the digest of its image, and keeps the one that it has whil
   }
 });
 
-test("a registry gets only its own login", async () => {
+test("sends each registry only its own credentials", async () => {
   const AuthConfigs = ["docker.io", "example.org"].map((Registry) => ({
     Registry,
     Username: Registry,

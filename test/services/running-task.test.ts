@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { runningTask, Services } from "../../src/services/index.ts";
 import { ServiceScene } from "../cluster/node/service-scene.ts";
 
-test("a name means the running task with the lowest slot whose node answers", async () => {
+test("resolves a service name to its lowest-slot running task on a reachable node", async () => {
   const scene = await ServiceScene.create(3);
   await scene.serve("web", { Replicas: 2, Constraints: ["node.role==worker"] });
   await scene.serve("idle", { Replicas: 0 });

@@ -15,7 +15,7 @@ testStore(
   { sharesCommits: true },
 );
 
-/** A store that takes no key `large`. */
+/** A store that fails with DISK_FULL when the key `large` is written. */
 class NearlyFullStore extends MemoryStore {
   override transact<T>(work: (transaction: Transaction) => T): Promise<T> {
     return super.transact((transaction) => {
@@ -26,11 +26,11 @@ class NearlyFullStore extends MemoryStore {
   }
 }
 
-test("it begins with the entries of its backing store, and writes there", async () => {
+test("loads existing entries from the backing store and writes through to it", async () => {
   const backing = new MemoryStore();
   await backing.transact((transaction) => transaction.put("old", { n: 1 }));
   const store = new CachedStore(backing);
-  assert.equal(store.get("old"), store.get("old"), "each read parses the value");
+  assert.equal(store.get("old"), store.get("old"), "repeated reads should return the cached object");
   await store.transact((transaction) => [
     transaction.put("new", transaction.get("old")),
     transaction.delete("old"),
@@ -38,7 +38,7 @@ test("it begins with the entries of its backing store, and writes there", async 
   assert.deepEqual([...backing.range("")], [{ key: "new", value: { n: 1 } }]);
 });
 
-test("a full disk refuses only the transaction that needs room, and no other one sees its writes", async () => {
+test("a full disk fails only the transaction that needs space, and hides its writes from the others", async () => {
   const store = new CachedStore(new NearlyFullStore());
   await store.transact((transaction) => transaction.put("old", 1));
   const results = await Promise.allSettled([
@@ -54,7 +54,7 @@ test("a full disk refuses only the transaction that needs room, and no other one
   assert.deepEqual([...store.range("")], [{ key: "first", value: 1 }]);
 });
 
-test("a commit takes only a few hundred writes of transactions that wait together", async () => {
+test("caps a group commit at a few hundred writes", async () => {
   const store = new CachedStore(new MemoryStore());
   const sizes: number[] = [];
   store.watch("", ({ writes }) => sizes.push(writes.length));

@@ -4,28 +4,28 @@ import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { atEnd } from "./cleanup.ts";
 
-/** The path of a compiled program, by its path from this folder without extension. */
+/** Resolves a compiled script. `name` is relative to this directory and has no extension. */
 function programPath(name: string): string {
   return fileURLToPath(new URL(`./${name}.js`, import.meta.url));
 }
 
-/** Runs a program of the tests and collects its output. */
+/** Runs a test helper script as a child process and collects its stdout. */
 export class Program {
   readonly #child: ChildProcess;
   readonly #ended: Promise<unknown>;
   #output = "";
   #wake: () => void = () => {};
 
-  /** Starts it; it is killed when the test ends. `limitKiB`, if given, is how large its files may grow. */
+  /** Starts the process and kills it when the test ends. `limitKiB` caps the size of its files. */
   constructor(t: TestContext, name: string, args: readonly string[], limitKiB?: number) {
     const command = [process.execPath, programPath(name), ...args];
-    // dash counts in blocks of 512 bytes.
+    // In dash, `ulimit -f` uses 512-byte blocks.
     const limited = ["sh", "-c", `ulimit -f ${(limitKiB ?? 0) * 2}; exec "$@"`, "sh", ...command];
     const [file = "", ...rest] = limitKiB === undefined ? command : limited;
     this.#child = spawn(file, rest, { stdio: ["pipe", "pipe", "ignore"] });
     this.#ended = once(this.#child, "close");
     atEnd(t, () => this.kill());
-    this.#child.stdin?.on("error", () => {}); // it may be dead already
+    this.#child.stdin?.on("error", () => {}); // it may have exited
     this.#child.stdout?.setEncoding("utf8").on("data", (text: string) => {
       this.#output += text;
       this.#wake();
@@ -33,17 +33,17 @@ export class Program {
     this.#child.once("close", () => this.#wake());
   }
 
-  /** The whole lines it wrote. */
+  /** The complete lines of output so far. */
   get lines(): readonly string[] {
     return this.#output.split("\n").slice(0, -1);
   }
 
-  /** Sends it the byte that it waits for. */
+  /** Writes one byte to stdin to signal the process to proceed. */
   go(): void {
     this.#child.stdin?.write("g");
   }
 
-  /** Waits until it wrote `count` lines, or ended. */
+  /** Waits until the process has written `count` lines or exited. */
   async wrote(count: number): Promise<void> {
     while (this.lines.length < count && this.#child.exitCode === null && this.#child.signalCode === null) {
       await new Promise<void>((resolve) => {
@@ -52,13 +52,13 @@ export class Program {
     }
   }
 
-  /** Kills it, and waits until it is gone and all it wrote was read. */
+  /** Kills the process and waits until it has exited and its output is fully read. */
   async kill(): Promise<void> {
     this.#child.kill("SIGKILL");
     await this.#ended;
   }
 
-  /** Waits for its end; gives its exit code, or the signal that killed it. */
+  /** Waits for the process to exit and returns its exit code or terminating signal. */
   async end(): Promise<number | NodeJS.Signals | null> {
     await this.#ended;
     return this.#child.exitCode ?? this.#child.signalCode;

@@ -5,8 +5,8 @@ type Step = () => unknown;
 const stepsOf = new WeakMap<TestContext, Step[]>();
 
 /**
- * Runs `step` when the test has ended, well or badly; the last that was asked for runs first, so that
- * a folder outlives those who write in it.
+ * Runs `step` after the test, pass or fail. Cleanups run in reverse order of registration, so a directory is
+ * removed only after its writers have stopped.
  */
 export function atEnd(t: TestContext, step: Step): void {
   const known = stepsOf.get(t);

@@ -4,10 +4,10 @@ import fc from "fast-check";
 import type { Store } from "../../src/store/index.ts";
 import type { MakeStore } from "./store-compliance.ts";
 
-/** Reading and writing entries: keys, values, order, prefixes. */
+/** Conformance tests for reading and writing entries: keys, values, ordering and prefixes. */
 export function testEntries(name: string, make: MakeStore): void {
   describe(`${name}: entries`, () => {
-    test("get() returns the last value that was put, until it is deleted", async (t) => {
+    test("get() returns the stored value until the key is deleted", async (t) => {
       const store = await make(t);
       assert.equal(store.get("a"), undefined);
       await store.transact((tx) => tx.put("a", { x: [1, "two", null, true] }));
@@ -17,7 +17,7 @@ export function testEntries(name: string, make: MakeStore): void {
       assert.equal(store.get("a"), undefined);
     });
 
-    test("null, false, 0 and the empty string are values", async (t) => {
+    test("stores null, false, 0 and empty values", async (t) => {
       const store = await make(t);
       const values = [null, false, 0, "", {}, []];
       await store.transact((tx) => {
@@ -29,26 +29,26 @@ export function testEntries(name: string, make: MakeStore): void {
       );
     });
 
-    test("any JSON value is stored unchanged", async (t) => {
+    test("round-trips any JSON value", async (t) => {
       const store = await make(t);
       await fc.assert(
         fc.asyncProperty(fc.jsonValue(), async (value) => {
           await store.transact((tx) => tx.put("k", value));
-          // JSON has no -0, and deepEqual, other than strict equality, minds.
+          // JSON.stringify turns -0 into 0, and deepEqual distinguishes the two.
           assert.deepEqual(store.get("k"), JSON.parse(JSON.stringify(value)));
         }),
         { seed: 7, numRuns: 100 },
       );
     });
 
-    test("a megabyte, and text of every Unicode plane, are stored unchanged", async (t) => {
+    test("round-trips a 1 MiB value and unusual Unicode characters", async (t) => {
       const store = await make(t);
       const value = { long: "0123456789abcdef".repeat(65_536), text: "é 漢 \u{1f9f6} \ud800 \u0000 \u2028" };
       await store.transact((tx) => tx.put("k", value));
       assert.deepEqual(store.get("k"), value);
     });
 
-    test("later changes to a value object do not affect the store", async (t) => {
+    test("mutating a value after put() or get() does not affect the store", async (t) => {
       const store = await make(t);
       const value = { list: [1] };
       await store.transact((tx) => {
@@ -58,11 +58,11 @@ export function testEntries(name: string, make: MakeStore): void {
       value.list.push(3);
       const read = store.get("k");
       assert.deepEqual(read, { list: [1] });
-      Reflect.set(read as object, "list", []); // it was just seen to be an object, and it may be frozen
+      Reflect.set(read as object, "list", []); // Reflect.set because the object may be frozen
       assert.deepEqual(store.get("k"), { list: [1] });
     });
 
-    test("range() returns the keys with the prefix, in byte order", async (t) => {
+    test("range() returns keys matching the prefix in byte order", async (t) => {
       const store = await make(t);
       const keys = [
         "a",
@@ -91,7 +91,7 @@ export function testEntries(name: string, make: MakeStore): void {
       }
     });
 
-    test("range() keeps the order and the limit among thousands of keys that come and go", async (t) => {
+    test("range() respects order and limit after thousands of inserts and deletes", async (t) => {
       const store = await make(t);
       const keys = Array.from({ length: 3000 }, (_, i) => `k/${(i * 7919) % 3000}`);
       const isGone = (key: string) => key.startsWith("k/1") || key.endsWith("7");
@@ -127,7 +127,7 @@ export function testEntries(name: string, make: MakeStore): void {
       assert.deepEqual(keysOf(store, ""), ["a", "c"]);
     });
 
-    test("every method refuses invalid keys", async (t) => {
+    test("every method rejects invalid keys", async (t) => {
       const store = await make(t);
       const bad = { "": /empty/, ["x".repeat(501)]: /501 characters/, "a\n": /printable/, é: /printable/ };
       for (const [key, message] of Object.entries(bad)) {
@@ -158,7 +158,7 @@ export function testEntries(name: string, make: MakeStore): void {
       assert.equal(store.get(longest), 1);
     });
 
-    test("values that JSON cannot represent are refused, with their path", async (t) => {
+    test("rejects non-JSON values and reports the path to the offending field", async (t) => {
       const store = await make(t);
       const circle: Record<string, unknown> = {};
       circle.self = circle;

@@ -12,11 +12,11 @@ type Step =
 interface Work {
   readonly steps: readonly Step[];
   readonly throws: boolean;
-  /** Whether to wait for this transaction before the next one starts. This varies the size of the batches. */
+  /** Whether to await this transaction before starting the next, which varies batch sizes. */
   readonly awaited: boolean;
 }
 
-// Few keys, some the beginning of others, so that random steps meet.
+// Use a few keys with shared prefixes so that random operations often collide.
 const key = fc.constantFrom("a", "a/", "a/1", "a/2", "a0", "b", "b/~", "~");
 const step: fc.Arbitrary<Step> = fc.oneof(
   fc.record({ do: fc.constant("put" as const), key, value: fc.nat(99) }),
@@ -29,10 +29,10 @@ const work: fc.Arbitrary<Work> = fc.record({
   awaited: fc.boolean(),
 });
 
-/** Random transactions on a store and on a Map give the same, at every read. */
+/** Model-based test: checks every read in random transactions against a Map. */
 export function testModel(name: string, make: MakeStore, sharesCommits: boolean): void {
   describe(`${name}: model`, () => {
-    test("random transactions have the same results as on a Map", async (t) => {
+    test("random transactions match a reference Map", async (t) => {
       const store = await make(t);
       let revision = 0;
       await fc.assert(
@@ -59,7 +59,7 @@ export function testModel(name: string, make: MakeStore, sharesCommits: boolean)
   });
 }
 
-/** Runs all works on both; gives how many commits wrote something. */
+/** Runs the transactions on the store and the model. Returns how many committed a write. */
 async function runAll(store: Store, model: Map<string, number>, works: readonly Work[]): Promise<number> {
   let written = 0;
   const running: Promise<void>[] = [];
@@ -80,7 +80,7 @@ async function runAll(store: Store, model: Map<string, number>, works: readonly 
   return written;
 }
 
-/** Runs the steps. Returns whether they leave a write: a put, or a delete of a key that `before` has. */
+/** Runs the steps and returns whether a net write remains: a put, or a delete of a key in `before`. */
 function runSteps(
   tx: Transaction,
   draft: Map<string, number>,

@@ -3,10 +3,10 @@ import { describe, test } from "node:test";
 import type { Store, StoreChange, Transaction } from "../../src/store/index.ts";
 import type { MakeStore } from "./store-compliance.ts";
 
-/** Atomicity, isolation, revisions, and the end of a store. */
+/** Conformance tests for atomicity, isolation, revisions and closing. */
 export function testTransactions(name: string, make: MakeStore, sharesCommits: boolean): void {
   describe(`${name}: transactions`, () => {
-    test("a transaction sees its own writes, in key order with the other entries", async (t) => {
+    test("a transaction sees its own writes, merged with existing entries in key order", async (t) => {
       const store = await make(t);
       await store.transact((tx) => {
         for (const key of ["b", "d", "f"]) tx.put(key, "old");
@@ -25,7 +25,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.deepEqual(entriesOf(store), { a: "new", b: "old", d: "new", f: "again", g: "new" });
     });
 
-    test("entries of a range may be changed during a loop over it", async (t) => {
+    test("allows modifying entries while iterating over a range", async (t) => {
       const store = await make(t);
       await store.transact((tx) => {
         for (let i = 0; i < 100; i++) tx.put(`k${i}`, i);
@@ -40,7 +40,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.equal([...store.range("moved/")].length, 100);
     });
 
-    test("a transaction becomes visible as a whole, and not before it resolves", async (t) => {
+    test("a transaction's writes become visible atomically on commit", async (t) => {
       const store = await make(t);
       const commit = store.transact((tx) => {
         tx.put("a", 1);
@@ -79,7 +79,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       );
     });
 
-    test("a transaction may even throw undefined", async (t) => {
+    test("rolls back a transaction that throws undefined", async (t) => {
       const store = await make(t);
       const nothing = store.transact((tx) => {
         tx.put("a", 1);
@@ -89,7 +89,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.equal(store.get("a"), undefined);
     });
 
-    test("concurrent increments are all counted", async (t) => {
+    test("loses no concurrent increments", async (t) => {
       const store = await make(t);
       const values = await Promise.all(
         Array.from({ length: 500 }, (_, i) =>
@@ -111,7 +111,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.ok(sharesCommits ? store.revision < 10 : store.revision === 450, `${store.revision} commits`);
     });
 
-    test("a transaction after the watchers sees only writes of which they have heard", async (t) => {
+    test("an afterWatchers transaction runs only after watchers have seen all earlier writes", async (t) => {
       const store = await make(t);
       let heard: unknown;
       store.watch("n", ({ writes }) => {
@@ -124,7 +124,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       await Promise.all(rounds);
     });
 
-    test("the revision counts the commits that wrote something", async (t) => {
+    test("increments the revision only for commits that write", async (t) => {
       const store = await make(t);
       assert.equal(store.revision, 0);
       await store.transact((tx) => tx.put("a", 1));
@@ -140,7 +140,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.equal(store.revision, 2);
     });
 
-    test("an asynchronous function is refused, and its later writes with it", async (t) => {
+    test("rejects an async callback and any writes it makes later", async (t) => {
       const store = await make(t);
       let late: unknown;
       const asynchronous = store.transact(async (tx) => {
@@ -157,7 +157,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.match(String(late), /after its function had returned/);
     });
 
-    test("a transaction cannot be used after its function has returned", async (t) => {
+    test("a transaction cannot be used after its callback returns", async (t) => {
       const store = await make(t);
       const kept: Transaction = await store.transact((tx) => ({ ...methodsOf(tx) }));
       const refusal = { code: "INTERNAL", message: /after its function had returned/ };
@@ -167,7 +167,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.throws(() => kept.range(""), refusal);
     });
 
-    test("a transaction's function cannot use the store itself", async (t) => {
+    test("rejects direct store access from inside a transaction", async (t) => {
       const store = await make(t);
       const refusal = { code: "INTERNAL", message: /inside a transaction/ };
       await assert.rejects(
@@ -190,7 +190,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.equal(store.get("a"), 2);
     });
 
-    test("close() waits for commits in progress and refuses later calls", async (t) => {
+    test("close() waits for pending commits and rejects later calls", async (t) => {
       const store = await make(t);
       const seen: unknown[] = [];
       store.watch("", ({ writes }) => seen.push(...writes.map(({ value }) => value)));

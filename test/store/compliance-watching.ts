@@ -3,10 +3,10 @@ import { describe, test } from "node:test";
 import type { StoreChange } from "../../src/store/index.ts";
 import type { MakeStore } from "./store-compliance.ts";
 
-/** What watchers are told, and when. */
+/** Conformance tests for the content and timing of watch notifications. */
 export function testWatching(name: string, make: MakeStore, sharesCommits: boolean): void {
   describe(`${name}: watching`, () => {
-    test("a watcher is told only about keys with its prefix", async (t) => {
+    test("notifies a watcher only of keys matching its prefix", async (t) => {
       const store = await make(t);
       const changes: StoreChange[] = [];
       store.watch("a/", (change) => changes.push(change));
@@ -32,7 +32,7 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
       );
     });
 
-    test("a watcher is told only the last of several writes to a key", async (t) => {
+    test("reports only the last write to a key within a transaction", async (t) => {
       const store = await make(t);
       const changes: StoreChange[] = [];
       store.watch("", (change) => changes.push(change));
@@ -66,7 +66,7 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
       }
     });
 
-    test("a listener that changes a value does not affect other listeners", async (t) => {
+    test("a listener that mutates a value does not affect other listeners", async (t) => {
       const store = await make(t);
       const told: unknown[] = [];
       for (let i = 0; i < 2; i++) {
@@ -82,7 +82,7 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
       assert.deepEqual(store.get("a"), [1]);
     });
 
-    test("a watcher is told nothing from before it subscribed or after it unsubscribed", async (t) => {
+    test("notifies a watcher only while it is subscribed", async (t) => {
       const store = await make(t);
       const revisions: number[] = [];
       await store.transact((tx) => tx.put("a", 1));
@@ -94,7 +94,7 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
       assert.deepEqual(revisions, [2]);
     });
 
-    test("a watcher that reads a closing store causes no uncaught error", async (t) => {
+    test("a watcher that reads from a closing store does not cause an uncaught error", async (t) => {
       const store = await make(t);
       store.watch("", () => store.get("a"));
       await Promise.all([store.transact((tx) => tx.put("a", 1)), store.close()]);

@@ -19,7 +19,7 @@ async function opened(
   return store;
 }
 
-/** A closed store with `count` entries of some 1,000 bytes. */
+/** Creates a store with `count` entries of about 1 kB each, closes it and returns its path. */
 async function filled(t: TestContext, count: number, version: Schema = schema): Promise<string> {
   const path = temporaryFolder(t);
   const store = await opened(t, path, version);
@@ -31,7 +31,7 @@ async function filled(t: TestContext, count: number, version: Schema = schema): 
 }
 
 describe("backup", () => {
-  test("contains one consistent state, although commits continue", async (t) => {
+  test("takes a consistent snapshot during concurrent commits", async (t) => {
     const store = await opened(t);
     const put = (value: number) =>
       store.transact((tx) => {
@@ -51,7 +51,7 @@ describe("backup", () => {
     assert.equal(restored.revision, Number(restored.get("a")) + 1);
   });
 
-  test("replaces no existing file, and leaves no file when it fails", async (t) => {
+  test("never overwrites an existing file, and leaves no partial file on failure", async (t) => {
     const store = await opened(t, await filled(t, 300));
     const folder = smallDisk(t, 64);
     const file = join(folder, "backup");
@@ -70,7 +70,7 @@ describe("backup", () => {
 });
 
 describe("checkStore", () => {
-  test("counts the entries of a store in use and of a backup, and changes nothing", async (t) => {
+  test("counts the entries in an open store or a backup without modifying it", async (t) => {
     const path = await filled(t, 7);
     const expected = { schema: 2, revision: 1, entries: 7 };
     const before = readdirSync(path);
@@ -84,7 +84,7 @@ describe("checkStore", () => {
     await store.transact((tx) => tx.put("one more", 1));
   });
 
-  test("refuses newer stores, other files and damaged stores, and says what to do", async (t) => {
+  test("rejects a newer schema, a non-LMDB file or a corrupt store with an actionable error", async (t) => {
     const path = await filled(t, 500);
     const data = join(path, "data.mdb");
     const whole = readFileSync(data);
@@ -113,7 +113,7 @@ describe("checkStore", () => {
 });
 
 describe("restoreStore", () => {
-  test("replaces the store by the backup, and keeps the former database", async (t) => {
+  test("replaces the store with the backup and keeps the previous database", async (t) => {
     const path = await filled(t, 3);
     const store = await opened(t, path);
     const backup = join(temporaryFolder(t), "backup");
@@ -133,7 +133,7 @@ describe("restoreStore", () => {
     assert.equal(restored.revision, 2);
   });
 
-  test("changes nothing if the backup is damaged or the disk is full", async (t) => {
+  test("changes nothing if the backup is corrupt or the disk is full", async (t) => {
     const folder = smallDisk(t, 256);
     const store = await opened(t, join(folder, "store"));
     await store.transact((tx) => tx.put("mine", 1));

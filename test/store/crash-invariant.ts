@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import type { Store } from "../../src/store/index.ts";
 
-/** How many keys repeat the counter. */
+/** Number of keys that mirror the counter. */
 export const copies = 5;
-/** How many of the latest steps have an entry of their own. */
+/** Number of recent steps that keep a log entry. */
 export const keptLogs = 40;
 export const counterKey = "counter";
 
@@ -11,23 +11,20 @@ export function copyKey(i: number): string {
   return `copy/${i}`;
 }
 
-/** Ordered by step. */
+/** Zero-padded so that keys sort by step. */
 export function logKey(step: number): string {
   return `log/${String(step).padStart(12, "0")}`;
 }
 
-/** What a step logs; every seventh takes several pages. */
+/** Returns a step's log entry. Every seventh entry spans several database pages. */
 export function logValue(step: number): { readonly step: number; readonly padding: string } {
   return { step, padding: "x".repeat(step % 7 === 0 ? 9000 : step % 300) };
 }
 
-/**
- * Throws unless the store is what some whole number of steps, `reported` or more of them, leaves.
- * Gives that number.
- */
+/** Asserts that the store has at least `reported` steps, none of them partial. Returns the count. */
 export function assertWholeSteps(store: Store, reported: number): number {
   const count = Number(store.get(counterKey) ?? 0);
-  assert.ok(count >= reported, `step ${reported} was reported, the store has only ${count}`);
+  assert.ok(count >= reported, `step ${reported} was acknowledged, but the store has only ${count} steps`);
   assert.equal(store.revision, count);
   if (count === 0) {
     assert.deepEqual([...store.range("")], []);

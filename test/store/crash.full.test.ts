@@ -10,7 +10,7 @@ import { temporaryFolder } from "./temporary-folder.ts";
 const schema: Schema = { version: 1, migrations: [] };
 
 describe("kill -9", () => {
-  test("200 kills of a writer lose no reported commit and leave no partial one", {
+  test("killing a writer 200 times never loses an acknowledged commit or leaves a partial one", {
     timeout: 180_000,
   }, async (t) => {
     const path = temporaryFolder(t);
@@ -20,7 +20,7 @@ describe("kill -9", () => {
     let next = new Program(t, "crash-writer", [path]);
     for (let round = 0; round < 200; round++) {
       const writer = next;
-      next = new Program(t, "crash-writer", [path]); // its start takes longer than the rest of a round
+      next = new Program(t, "crash-writer", [path]); // spawn early because startup is slow
       const reported = await killSomewhere(writer, random);
       const before = count;
       count = await checkedCount(path, Math.max(before, reported));
@@ -30,7 +30,7 @@ describe("kill -9", () => {
     assert.ok(count > 1000 && unreported > 5);
   });
 
-  test("a writer that is killed inside a transaction does not block other writers", {
+  test("a writer killed mid-transaction does not block other writers", {
     timeout: 60_000,
   }, async (t) => {
     const path = temporaryFolder(t);
@@ -38,7 +38,7 @@ describe("kill -9", () => {
     atEnd(t, () => store.close());
     for (let round = 1; round <= 5; round++) {
       const holder = new Program(t, "lock-holder", [path]);
-      await holder.wrote(1); // now it is inside its transaction, and never leaves it
+      await holder.wrote(1); // now blocked forever inside its transaction
       let settled = false;
       const mine = store
         .transact((tx) => tx.put("mine", round))
@@ -54,12 +54,12 @@ describe("kill -9", () => {
   });
 });
 
-/** Lets the writer write for a random while and kills it; gives the last step that it reported. */
+/** Kills the writer after a random delay and returns the last step it acknowledged. */
 async function killSomewhere(writer: Program, random: () => number): Promise<number> {
   writer.go();
   await writer.wrote(Math.floor(random() * 25));
   const until = process.hrtime.bigint() + BigInt(Math.floor(random() * 1_500_000));
-  while (process.hrtime.bigint() < until); // at most 1.5 ms: some three commits, anywhere within them
+  while (process.hrtime.bigint() < until); // spin for up to 1.5 ms, or about three commits
   await writer.kill();
   return Math.max(0, ...writer.lines.map(Number));
 }

@@ -11,21 +11,21 @@ const schema: Schema = { version: 1, migrations: [] };
 const pageBytes = 4096;
 const entries = 16;
 
-/** What a page may hold after a disk has failed, by its number and what it held. */
+/** Corruption patterns. Each maps a page number and its original contents to corrupt contents. */
 const kinds: Readonly<Record<string, (page: number, was: Buffer) => Uint8Array>> = {
   zeros: () => Buffer.alloc(pageBytes),
   ones: () => Buffer.alloc(pageBytes, 0xff),
   garbage: (page) => seededRandom(`page ${page}`).bytes(pageBytes),
-  // Where the entries of the page begin, which leads to others, or out of the file.
+  // Corrupt the page's entry offsets so that they point at the wrong data or outside the file.
   "other offsets": (page, was) => withBytes(was, 24, seededRandom(`offsets ${page}`).bytes(40)),
   "one other offset": (page, was) => withBytes(was, 24, seededRandom(`offset ${page}`).bytes(2)),
 };
 
-describe("a store whose file is damaged", () => {
-  test("damage in any page, or a cut after it, is either reported with advice or has lost nothing", async (t) => {
+describe("corrupt store file", () => {
+  test("corruption or truncation at any page either gives an actionable error or loses no entries", async (t) => {
     const path = temporaryFolder(t);
     const store = await LmdbStore.open({ path, schema });
-    // Several commits leave pages of older commits in the file.
+    // Use multiple commits so that the file also contains stale pages.
     for (let i = 0; i < entries; i++)
       await store.transact((tx) => tx.put(`entry/${i}`, { text: "x".repeat(900), number: i }));
     await store.close();
@@ -59,7 +59,7 @@ describe("a store whose file is damaged", () => {
         });
       }
     }
-    assert.ok(refused > pages, `${refused} of ${6 * pages} were refused`);
+    assert.ok(refused > pages, `only ${refused} of ${6 * pages} corruptions were detected`);
   });
 });
 

@@ -15,7 +15,7 @@ import { findProgram } from "../peers/programs.ts";
 import { atEnd } from "./cleanup.ts";
 import { testStore } from "./store-compliance.ts";
 
-// A real etcd with Unix sockets only, so that it does not touch the machine's network.
+// Run a real etcd on Unix sockets only, so that it stays off the host network.
 const folder = mkdtempSync(join(tmpdir(), "weft-etcd-"));
 const socket = join(folder, "client:0");
 const [clients, peers] = ["unix://client:0", "unix://localhost:0"];
@@ -37,7 +37,7 @@ const everything = { key: toEtcd("\0"), range_end: toEtcd("\0") };
 const clear = () => direct.call("kv/txn", { success: [{ request_delete_range: everything }] }, 60_000);
 
 before(() =>
-  until("etcd answers", () =>
+  until("etcd is ready", () =>
     clear().then(
       () => true,
       () => false,
@@ -53,7 +53,7 @@ after(async () => {
 
 let wires = 0;
 
-/** Opens a store whose connections to etcd all break when `breaks` says so of a piece of a request or an answer. */
+/** Opens a store via a proxy that drops all connections when `breaks` returns true for a chunk. */
 async function open(
   t: TestContext,
   breaks = (_piece: string) => false,
@@ -93,7 +93,7 @@ async function open(
   return store;
 }
 
-/** Breaks at distances that grow, so that each step of a transaction is hit, and large values still get through. */
+/** Drops connections at growing intervals, to hit every transaction phase yet let large values pass. */
 function nowAndThen(): () => boolean {
   let [count, distance] = [0, 2];
   return () => {
@@ -104,7 +104,7 @@ function nowAndThen(): () => boolean {
 }
 
 testStore("EtcdStore", (t) => clear().then(() => open(t)), { sharesCommits: true });
-testStore("EtcdStore whose connections break", (t) => clear().then(() => open(t, nowAndThen())), {
+testStore("EtcdStore with flaky connections", (t) => clear().then(() => open(t, nowAndThen())), {
   sharesCommits: true,
 });
 
@@ -115,7 +115,7 @@ const increment = (store: Store) =>
     return next;
   });
 
-test("three hosts whose connections break give no number twice, and each host hears every commit once", async (t) => {
+test("three hosts with flaky connections increment atomically and each see every commit once", async (t) => {
   await clear();
   const stores = await Promise.all([1, 2, 3].map(() => open(t, nowAndThen())));
   const heard = stores.map((store) => {
@@ -142,7 +142,7 @@ test("three hosts whose connections break give no number twice, and each host he
   );
 });
 
-test("a host reads many entries in pieces as they were at one moment, while another host changes them", async (t) => {
+test("a paginated load sees a consistent snapshot while another host writes", async (t) => {
   await clear();
   const writer = await open(t);
   await writeInPieces(
@@ -153,7 +153,7 @@ test("a host reads many entries in pieces as they were at one moment, while anot
   const change = async () => {
     for (let round = 1; !isOpen; round++)
       await writer.transact((transaction) => {
-        for (const key of ["k/0", "k/999"]) transaction.put(key, round); // the first key and the last one
+        for (const key of ["k/0", "k/999"]) transaction.put(key, round); // first and last in key order
       });
   };
   const changing = change();
@@ -165,7 +165,7 @@ test("a host reads many entries in pieces as they were at one moment, while anot
   assert.deepEqual([...reader.range("")], [...writer.range("")]);
 });
 
-test("a host that was cut off refuses changes, and catches up although etcd has forgotten the commits", async (t) => {
+test("a partitioned host rejects writes, then catches up even after etcd compaction", async (t) => {
   await clear();
   let isCut = false;
   const other = await open(t);
@@ -176,7 +176,7 @@ test("a host that was cut off refuses changes, and catches up although etcd has 
   await other.transact((transaction) => transaction.delete("old"));
   for (let i = 0; i < 2; i++) await increment(other);
   const { revision } = (await direct.call("kv/range", everything)).header;
-  // weft itself never makes this call, so its client does not know it.
+  // `EtcdClient` has no compaction call because weft never needs one.
   const compaction = request({ socketPath: socket, method: "POST", path: "/v3/kv/compaction", agent: false });
   const [answer] = await once(compaction.end(JSON.stringify({ revision })), "response");
   assert.equal(answer.resume().statusCode, 200);

@@ -6,9 +6,12 @@ import type { EtcdAnswers, EtcdNews } from "../../src/store/etcd-client.ts";
 import { EtcdClient, EtcdStore, toEtcd } from "../../src/store/index.ts";
 import { testJobs } from "../core/job-fixture.ts";
 
-/** An etcd with 300 small entries, 100 of 150 kB, and 2,700 small ones. An answer of more than 10 MB does not come in time. */
+/**
+ * A fake etcd with 300 small entries, then 100 of 150 kB each, then 2,700 more small ones. Responses over 10
+ * MB time out.
+ */
 class LargeEtcd extends EtcdClient {
-  /** The limits of the reads of entries. */
+  /** The `limit` of each range request. */
   readonly limits: number[] = [];
   readonly #entries = Array.from({ length: 3100 }, (_, at) => ({
     key: toEtcd(`store/entries/${String(at).padStart(4, "0")}`),
@@ -34,7 +37,7 @@ class LargeEtcd extends EtcdClient {
   }
 }
 
-test("a store reads large entries in small pieces, and small ones in growing pieces", async () => {
+test("shrinks the page size for large entries and grows it for small ones", async () => {
   const client = new LargeEtcd("/not/there");
   const store = await EtcdStore.open({ client, clock: systemClock, random: systemRandom, jobs: testJobs() });
   assert.equal([...store.range("")].length, 3100);

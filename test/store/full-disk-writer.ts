@@ -1,5 +1,5 @@
-// A program for a test that limits the size of its files. It writes to its store until the limit is reached, and then
-// prints the results as one line of JSON. A second run continues with the same store.
+// Helper process that runs under a file size limit. It writes to a store until it hits the limit, then prints
+// the results as one line of JSON. A second run reuses the same store.
 import { writeSync } from "node:fs";
 import { LmdbStore } from "../../src/store/index.ts";
 

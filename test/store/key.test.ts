@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { endOfPrefix } from "../../src/store/key.ts";
 
-test("the keys with a prefix lie between the prefix and endOfPrefix()", () => {
+test("a key has a prefix if and only if it sorts between the prefix and endOfPrefix()", () => {
   const text = fc.string({ unit: fc.integer({ min: 0x20, max: 0x7e }).map((c) => String.fromCharCode(c)) });
   fc.assert(
     fc.property(text, text, (prefix, key) => {

@@ -19,7 +19,7 @@ testStore("LmdbStore", async (t) => {
 });
 
 describe("LmdbStore", () => {
-  test("entries and the revision are kept when the store is closed and opened again", async (t) => {
+  test("persists entries and the revision across reopens", async (t) => {
     const path = temporaryFolder(t);
     for (let round = 1; round <= 20; round++) {
       const store = await LmdbStore.open({ path, schema });
@@ -30,7 +30,7 @@ describe("LmdbStore", () => {
     }
   });
 
-  test("folders and files are created for their owner only, also if the path contains a dot", async (t) => {
+  test("creates directories and files with owner-only permissions, even if the path has a dot", async (t) => {
     const parent = join(temporaryFolder(t), "a.b");
     const path = join(parent, "store.d");
     const umask = process.umask(0);
@@ -43,7 +43,7 @@ describe("LmdbStore", () => {
     }
   });
 
-  test("two stores in one folder see each other's commits and share the revision", async (t) => {
+  test("two stores on the same directory see each other's commits and share the revision", async (t) => {
     const path = temporaryFolder(t);
     const stores = [await LmdbStore.open({ path, schema }), await LmdbStore.open({ path, schema })] as const;
     const increments = stores.flatMap((store) =>
@@ -56,7 +56,7 @@ describe("LmdbStore", () => {
     await stores[1].close();
   });
 
-  test("a full disk fails whole commits, and later commits succeed", async (t) => {
+  test("a full disk fails the entire commit, and later commits still succeed", async (t) => {
     const program = new Program(t, "full-disk-writer", [temporaryFolder(t)], 512);
     assert.equal(await program.end(), 0);
     const result = JSON.parse(program.lines[0] ?? "null");
@@ -66,7 +66,7 @@ describe("LmdbStore", () => {
     assert.deepEqual([result.revision, result.told, result.unhandled], [2, [1, 2], []]);
   });
 
-  test("transactions that share a commit are refused before LMDB finds the disk full", async (t) => {
+  test("rejects batched transactions before LMDB itself runs out of disk space", async (t) => {
     const store = await LmdbStore.open({ path: join(smallDisk(t, 512), "store"), schema });
     atEnd(t, () => store.close());
     const added = Array.from({ length: 50 }, (_, i) =>
@@ -75,14 +75,17 @@ describe("LmdbStore", () => {
     const errors = (await Promise.allSettled(added)).flatMap((one) =>
       one.status === "rejected" ? [one.reason] : [],
     );
-    assert.ok(errors.length > 0 && errors.length < 50, `${errors.length} of 50 were refused`);
+    assert.ok(errors.length > 0 && errors.length < 50, `${errors.length} of 50 were rejected`);
     for (const error of errors) {
       assert.ok(isWeftError(error, "DISK_FULL"), String(error));
-      assert.ok(error.cause instanceof Error && !("code" in error.cause), "LMDB reported the error");
+      assert.ok(
+        error.cause instanceof Error && !("code" in error.cause),
+        "the error should not come from LMDB",
+      );
     }
   });
 
-  test("a path that is not a folder, or contains no database, gives a clear error", async (t) => {
+  test("gives a clear error if the path is not a directory or the data file is invalid", async (t) => {
     const folder = temporaryFolder(t);
     const file = join(folder, "file");
     writeFileSync(file, "hello");
@@ -99,7 +102,7 @@ describe("LmdbStore", () => {
     await refused(await emptyDataFile(t, (bytes) => bytes.writeUInt16LE(1, 28)), /format 1, it should be 2/);
   });
 
-  test("a database whose creation was interrupted is created again", async (t) => {
+  test("recreates a database whose creation was interrupted", async (t) => {
     const path = temporaryFolder(t);
     const cut = (await emptyDataFile(t, (bytes) => bytes.writeBigUInt64LE(0n, 152))).subarray(0, 4096);
     writeFileSync(join(path, "data.mdb"), cut);
@@ -112,7 +115,7 @@ describe("LmdbStore", () => {
   });
 });
 
-test("a truncated database with commits is refused, not created again", async (t) => {
+test("rejects a truncated database that has commits instead of recreating it", async (t) => {
   const path = temporaryFolder(t);
   const store = await LmdbStore.open({ path, schema });
   for (let i = 0; i < 20; i++) await store.transact((tx) => tx.put(`n/${i}`, "x".repeat(1000)));
@@ -129,7 +132,7 @@ test("a truncated database with commits is refused, not created again", async (t
   }
 });
 
-test("a database with overwritten pages is refused, not treated as empty", async (t) => {
+test("rejects a database with overwritten pages instead of treating it as empty", async (t) => {
   const path = temporaryFolder(t);
   const store = await LmdbStore.open({ path, schema });
   await store.transact((tx) => tx.put("n", 1));
@@ -142,7 +145,7 @@ test("a database with overwritten pages is refused, not treated as empty", async
   });
 });
 
-/** The data file of a store with nothing in it, changed by `change`. */
+/** Returns the data file of an empty store after applying `change` to it. */
 async function emptyDataFile(t: TestContext, change: (bytes: Buffer) => void): Promise<Buffer> {
   const path = temporaryFolder(t);
   const store = await LmdbStore.open({ path, schema });

@@ -1,5 +1,5 @@
-// A program that the crash tests kill while it is inside a transaction, in LMDB's write lock: it
-// says so with a line on its output and stays there until it is killed, or the test is gone.
+// Helper process for the crash tests. It opens a transaction, prints a line, and holds LMDB's write lock
+// until it is killed or the test exits.
 import { readSync, writeSync } from "node:fs";
 import { LmdbStore } from "../../src/store/index.ts";
 

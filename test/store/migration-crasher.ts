@@ -1,7 +1,7 @@
 import { pathToFileURL } from "node:url";
 import { LmdbStore, type Migration } from "../../src/store/index.ts";
 
-/** Two steps; `midway` is called in the middle of the second one's writes. */
+/** Returns two migrations. The second calls `midway` between its writes. */
 export function crashingMigrations(midway: () => void): readonly Migration[] {
   const step = (from: number, between: () => void): Migration => ({
     from,
@@ -15,7 +15,7 @@ export function crashingMigrations(midway: () => void): readonly Migration[] {
   return [step(1, () => {}), step(2, midway)];
 }
 
-// As a program: opens the store of the folder it is given and dies while that is migrated.
+// When run as a script, open the store in the given directory and crash mid-migration.
 const [, script, path] = process.argv;
 if (script !== undefined && path !== undefined && import.meta.url === pathToFileURL(script).href) {
   const migrations = crashingMigrations(() => process.kill(process.pid, "SIGKILL"));

@@ -5,7 +5,7 @@ import { MemoryStore, MovableStore, type Store, writeInPieces } from "../../src/
 const append = (store: Store, letter: string) =>
   store.transact((transaction) => transaction.put("text", `${transaction.get("text") ?? ""}${letter}`));
 
-test("a move loses no transaction, and watchers hear of each transaction once", async () => {
+test("moving to a new backing store loses no transactions and notifies watchers exactly once", async () => {
   const [store, target] = [new MovableStore(new MemoryStore()), new MemoryStore()];
   const heard: unknown[] = [];
   store.watch("", ({ writes }) => heard.push(writes[0]?.value));
@@ -14,7 +14,7 @@ test("a move loses no transaction, and watchers hear of each transaction once", 
   assert.deepEqual([target.get("text"), heard], ["abc", ["a", "ab", "abc"]]);
 });
 
-test("the former store stays in use if the move cannot be recorded", async () => {
+test("keeps using the previous store if the move cannot be recorded", async () => {
   const former = new MemoryStore();
   const store = new MovableStore(former);
   const move = store.moveTo(new MemoryStore(), () => Promise.reject(new Error("the disk is full")));
@@ -22,7 +22,7 @@ test("the former store stays in use if the move cannot be recorded", async () =>
   assert.equal(former.get("text"), "a");
 });
 
-test("a large store moves in pieces, and its transactions go on meanwhile", async () => {
+test("copies a large store in batches without blocking transactions", async () => {
   const [former, target] = [new MemoryStore(), new MemoryStore()];
   await writeInPieces(
     former,
@@ -43,7 +43,7 @@ test("a large store moves in pieces, and its transactions go on meanwhile", asyn
       );
   });
   await store.moveTo(target, async () =>
-    assert.equal(former.get("k/5496"), "new", "the transactions have waited"),
+    assert.equal(former.get("k/5496"), "new", "the move blocked transactions"),
   );
   await Promise.all(changes);
   assert.deepEqual(pieces, [1000, 1000, 1000, 1000, 1000, 500, 8]);

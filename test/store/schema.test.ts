@@ -10,7 +10,7 @@ import { temporaryFolder } from "./temporary-folder.ts";
 
 const version1: Schema = { version: 1, migrations: [] };
 
-/** Each version appends its number to every record. */
+/** Returns a migration that appends its target version to every record. */
 const append = (from: number): Migration => ({
   from,
   migrate(tx) {
@@ -18,8 +18,8 @@ const append = (from: number): Migration => ({
   },
 });
 
-describe("the schema version", () => {
-  test("a new store has the program's version and runs no migration", async (t) => {
+describe("schema versioning", () => {
+  test("creates a new store at the current version without running migrations", async (t) => {
     const path = temporaryFolder(t);
     const never: Migration = { from: 1, migrate: () => assert.fail("nothing to migrate") };
     for (let i = 0; i < 2; i++) {
@@ -29,7 +29,7 @@ describe("the schema version", () => {
     }
   });
 
-  test("an older store is migrated step by step, once", async (t) => {
+  test("runs each migration once, in order, on an older store", async (t) => {
     const path = temporaryFolder(t);
     await fill(path);
     const schema: Schema = { version: 4, migrations: [append(3), append(1), append(2)] };
@@ -47,7 +47,7 @@ describe("the schema version", () => {
     }
   });
 
-  test("a newer store is refused and stays unchanged", async (t) => {
+  test("rejects a store with a newer schema and leaves it unchanged", async (t) => {
     const path = temporaryFolder(t);
     await fill(path, { version: 7, migrations: [] });
     const before = fingerprint(path);
@@ -63,7 +63,7 @@ describe("the schema version", () => {
     await store.close();
   });
 
-  test("a store without a complete migration path is refused before the first migration", async (t) => {
+  test("rejects an incomplete migration path before running any migration", async (t) => {
     const path = temporaryFolder(t);
     await fill(path);
     const schema: Schema = { version: 3, migrations: [append(1)] };
@@ -75,7 +75,7 @@ describe("the schema version", () => {
     assert.deepEqual(fingerprint(path), before);
   });
 
-  test("a migration that throws leaves the store at the version before it", async (t) => {
+  test("rolls back a migration that throws", async (t) => {
     const path = temporaryFolder(t);
     await fill(path);
     const failing: Migration = {
@@ -97,7 +97,7 @@ describe("the schema version", () => {
     await store.close();
   });
 
-  test("a process that is killed during a migration leaves the store at the version before it", async (t) => {
+  test("rolls back a migration if the process is killed partway through", async (t) => {
     const path = temporaryFolder(t);
     await fill(path);
     assert.equal(await new Program(t, "migration-crasher", [path]).end(), "SIGKILL");
@@ -118,7 +118,7 @@ describe("the schema version", () => {
     await store.close();
   });
 
-  test("an inconsistent schema is refused before the folder is created", async (t) => {
+  test("rejects an invalid schema before creating the directory", async (t) => {
     const path = join(temporaryFolder(t), "store");
     const bad: readonly (readonly [Schema, RegExp])[] = [
       [{ version: 0, migrations: [] }, /version 0/],
@@ -143,7 +143,7 @@ async function fill(path: string, schema: Schema = version1): Promise<void> {
   await store.close();
 }
 
-/** Name, content and time of the last change of the database's data file, and the names beside it. */
+/** Returns the directory listing and the data file's hash and mtime, to detect any modification. */
 function fingerprint(path: string): unknown {
   const file = join(path, "data.mdb");
   const digest = createHash("sha256").update(readFileSync(file)).digest("hex");

@@ -3,7 +3,7 @@ import type { TestContext } from "node:test";
 import { atEnd } from "./cleanup.ts";
 import { temporaryFolder } from "./temporary-folder.ts";
 
-/** A folder that has room for so many KiB, gone when the test has ended. */
+/** Mounts a tmpfs of `kib` KiB for the duration of the test and returns its path. */
 export function smallDisk(t: TestContext, kib: number): string {
   const folder = temporaryFolder(t);
   execFileSync("mount", ["-t", "tmpfs", "-o", `size=${kib}k`, "tmpfs", folder]);

@@ -5,10 +5,13 @@ import { testModel } from "./compliance-model.ts";
 import { testTransactions } from "./compliance-transactions.ts";
 import { testWatching } from "./compliance-watching.ts";
 
-/** Makes an empty store that is closed, and gone, when the test has ended. */
+/** Creates an empty store that is closed and deleted when the test ends. */
 export type MakeStore = (t: TestContext) => Promise<Store>;
 
-/** What every implementation of the Store contract must do. With `sharesCommits`, transactions that wait together get one revision. */
+/**
+ * Registers the conformance suite for a `Store` implementation. Set `sharesCommits` if the store groups
+ * concurrent transactions into a single revision.
+ */
 export function testStore(name: string, make: MakeStore, { sharesCommits = false } = {}): void {
   testEntries(name, make);
   testTransactions(name, make, sharesCommits);

@@ -30,7 +30,7 @@ async function storeWith(records: Readonly<Record<string, z.infer<typeof Pet>>>)
   return store;
 }
 
-test("a table reads only its own records, by key or by the beginning of their keys", async () => {
+test("a table reads only its own records, by key or key prefix", async () => {
   const store = await storeWith({ "b/1": pet("cat"), "a/2": pet("dog"), "a/1": pet("fish") });
   assert.deepEqual([pets.get(store, "a/2"), pets.get(store, "a")], [pet("dog"), undefined]);
   assert.deepEqual([pets.has(store, "a/2"), pets.has(store, "a")], [true, false]);
@@ -38,7 +38,7 @@ test("a table reads only its own records, by key or by the beginning of their ke
   assert.deepEqual([...pets.entries(store, "b/")], [["b/1", pet("cat")]]);
 });
 
-test("an index follows each change, and leaves nothing behind", async () => {
+test("keeps indexes in sync with writes and leaves no stale index entries", async () => {
   const store = await storeWith({ "a/1": pet("cat"), "a/2": pet("cat", 2), "b/1": pet("catfish") });
   assert.deepEqual(pets.find(store, "kind", "cat"), [pet("cat"), pet("cat", 2)]);
   await store.transact((transaction) => pets.put(transaction, "a/1", pet("dog")));
@@ -53,7 +53,7 @@ test("an index follows each change, and leaves nothing behind", async () => {
   assert.deepEqual([...store.range("")], [{ key: "pets-of-others/x", value: 1 }]);
 });
 
-test("a watch names the changed keys, and a change that keeps the index writes only the record", async () => {
+test("watch reports changed keys, and an unchanged index is not rewritten", async () => {
   const store = await storeWith({ rex: pet("dog") });
   const heard: (readonly string[])[] = [];
   pets.watch(store, (keys) => heard.push(keys));
@@ -62,7 +62,7 @@ test("a watch names the changed keys, and a change that keeps the index writes o
   assert.deepEqual(heard, [["rex"], ["pets/rex"]]);
 });
 
-test("a record of an older weft gets the defaults, and one of a newer weft keeps its fields", async () => {
+test("applies defaults to older records and preserves unknown fields in newer ones", async () => {
   const store = new MemoryStore();
   const newer = { kind: "cat", age: 1, colour: "grey", toys: [{ name: "ball", size: 3 }] };
   await store.transact((transaction) => {
@@ -72,7 +72,7 @@ test("a record of an older weft gets the defaults, and one of a newer weft keeps
   assert.deepEqual(pets.list(store), [newer, pet("dog", 0)]);
 });
 
-test("a wrong record is refused with its key and field, but without its value", async () => {
+test("the error for an invalid record names the key and field but not the value", async () => {
   const store = new MemoryStore();
   await store.transact((transaction) =>
     transaction.put("pets/rex", { ...pet("dog"), toys: [{ name: ["secret"] }], x: 1 }),
@@ -90,12 +90,12 @@ for (const [schema, right, wrong] of [
   [InterfaceAddressText, ["10.0.0.7/8"], ["10.0.0.7"]],
   [MacText, ["02:42:0a:00:00:01"], ["02:42:0a:00:00", "02:42:0A:00:00:01"]],
 ] as const)
-  test(`the schema that takes ${right[0]} refuses other texts`, () => {
+  test(`the schema for values like ${right[0]} rejects malformed input`, () => {
     for (const text of right) assert.ok(schema.safeParse(text).success, text);
     for (const text of wrong) assert.ok(!schema.safeParse(text).success, String(text));
   });
 
-test("a record that could not be read again is not written", async () => {
+test("rejects a write that does not match the schema", async () => {
   const counts = new Table("counts", recordOf({ count: z.int() }));
   const store = new MemoryStore();
   const put = store.transact((transaction) => counts.put(transaction, "a", { count: 1.5 }));

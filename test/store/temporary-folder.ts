@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { atEnd } from "./cleanup.ts";
 
-/** A new folder that is gone when the test has ended, well or badly. */
+/** Creates a temporary directory that is removed when the test ends, pass or fail. */
 export function temporaryFolder(t: TestContext): string {
   const folder = mkdtempSync(join(tmpdir(), "weft-store-"));
   atEnd(t, () => rmSync(folder, { recursive: true, force: true }));

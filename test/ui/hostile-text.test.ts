@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { harmlessJson } from "../../src/ui/hostile-text.ts";
 
-test("the page gets no huge text and no control character but line ends", () => {
+test("truncates long strings and replaces control characters other than newlines", () => {
   const value = { "key\u202e": ["a\nb\x1b", "x".repeat(9000), 1] };
   assert.deepEqual(JSON.parse(harmlessJson(value)), {
     "key\ufffd": ["a\nb\ufffd", `${"x".repeat(2000)}…`, 1],

@@ -4,16 +4,16 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { weftProgram } from "../cli/weft-program.ts";
 
-/** A `weft ui` that has printed its address. */
+/** A running `weft ui` process that has printed its URL. */
 export interface RunningUi {
   readonly url: string;
-  /** What it has printed on standard error so far. */
+  /** Returns the stderr output so far. */
   readonly errors: () => string;
-  /** Sends Ctrl-C's signal, and fails unless the command ends in order. */
+  /** Sends SIGINT and asserts that the process exits cleanly. */
   readonly stop: () => Promise<void>;
 }
 
-/** Starts the bundled command with these words and variables. */
+/** Starts the bundled CLI with the given arguments and environment, and waits for its URL. */
 export async function startUi(words: readonly string[], env: NodeJS.ProcessEnv): Promise<RunningUi> {
   const child = spawn(process.execPath, [weftProgram, ...words], { env: { PATH: process.env.PATH, ...env } });
   const closed = once(child, "close");

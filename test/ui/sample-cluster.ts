@@ -1,4 +1,4 @@
-// What the daemon of a cluster of any size would answer.
+// Generates fake daemon responses for a cluster of any size.
 import { once } from "node:events";
 import type {
   ContainerSummary,
@@ -25,7 +25,7 @@ import {
   sampleWebService,
 } from "../api/fake-service.ts";
 
-/** A manager's records, and what its nodes report. */
+/** A manager's records, plus the containers and flows reported by its nodes. */
 export interface SampleCluster extends Records {
   readonly containers: readonly NodeList<ContainerSummary>[];
   readonly flows: readonly Flow[];
@@ -45,7 +45,7 @@ const stackNames = [
 ];
 /** The services of each stack, with their networks. */
 const roles = { proxy: ["front"], app: ["front", "back"], db: ["back"], cache: ["back"], report: ["back"] };
-/** The client, the server, its port, and the bytes. A policy denies the last one. */
+/** Each row is [client, server, port, bytes]. The last one is denied by a policy. */
 const talks = [
   ["proxy", "app", 8000, 4e6],
   ["app", "db", 5432, 1e5],
@@ -53,7 +53,7 @@ const talks = [
   ["report", "db", 5432, 0],
 ] as const;
 
-/** Returns a cluster whose stacks have five services each. The tasks take turns on the nodes, and the nodes take turns with the engines. */
+/** Returns a cluster with five services per stack. Task placement and node engines are round-robin. */
 export function sampleCluster({
   nodes: nodeCount = 3,
   stacks: stackCount = 1,
@@ -139,7 +139,7 @@ export function sampleCluster({
   };
 }
 
-/** Returns a cluster with a failing service, and with its last node silent. */
+/** Returns a copy of the cluster with one failing service and the last node disconnected. */
 export function withFaults(cluster: SampleCluster): SampleCluster {
   const [failing] = cluster.tasks.filter(({ Service }) => Service === "shop_cache");
   const Problems = [`task ${failing?.Name} does not run: it ended with status 1`];
@@ -157,7 +157,7 @@ export function withFaults(cluster: SampleCluster): SampleCluster {
   };
 }
 
-/** Returns the map's knowledge of a cluster, without a daemon between them. */
+/** Builds the map's data model directly from a sample cluster, without a daemon. */
 export function fabricOf(cluster: SampleCluster): Fabric {
   const flows = cluster.flows.map((flow) => ({ flow, count: flow.Count, bytesPerSecond: flow.Bytes ?? 0 }));
   return {
@@ -168,13 +168,13 @@ export function fabricOf(cluster: SampleCluster): Fabric {
   };
 }
 
-/** Yields some items, and then stays open as a real daemon's stream does. */
+/** Yields `items`, then stays open until aborted, like a real daemon stream. */
 export async function* openStream<T>(items: readonly T[], signal: AbortSignal): AsyncGenerator<T> {
   yield* items;
   if (!signal.aborted) await once(signal, "abort");
 }
 
-/** Returns the operations of a fake daemon that manages whichever cluster `now` returns. */
+/** Returns fake daemon operations that serve the cluster returned by `now`. */
 export function daemonOf(now: () => SampleCluster): Partial<AllOperations> {
   return {
     info: () => ({

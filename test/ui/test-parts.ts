@@ -4,7 +4,10 @@ import { type AllOperations, type Call, fakeService } from "../api/fake-service.
 import { withServer } from "../api/http-fixture.ts";
 import { until } from "../e2e/until.ts";
 
-/** A clock whose sleeps end only when the test names their length. So a test can tell an event's effect from that of a regular reading. */
+/**
+ * A clock whose sleeps resolve only when the test selects them by duration. This lets a test distinguish
+ * event-driven updates from periodic polling.
+ */
 class StillClock implements Clock {
   #time = 0;
   readonly #sleepers = new Map<() => void, number>();
@@ -15,12 +18,12 @@ class StillClock implements Clock {
     return unlessAborted(signal, new Promise((resolve) => this.#sleepers.set(resolve, ms)));
   }
 
-  /** Whether a sleep of this length has begun, and the test has not ended it. */
+  /** Whether a sleep of exactly `ms` is pending. */
   hasSleep(ms: number): boolean {
     return [...this.#sleepers.values()].includes(ms);
   }
 
-  /** Ends the sleeps of up to 2 s, and those with one of the `longer` lengths, until something is so. */
+  /** Resolves sleeps of up to 2 s, and those with a duration in `longer`, until `isSo` returns true. */
   until(what: string, isSo: () => boolean, ...longer: readonly number[]): Promise<void> {
     return until(what, () => {
       if (isSo()) return true;
@@ -31,13 +34,13 @@ class StillClock implements Clock {
   }
 }
 
-/** The parts of `weft ui`, with a fake daemon behind a real socket. */
+/** Test dependencies for `weft ui`, with a fake daemon on a real socket. */
 export interface TestParts extends UiParts {
   readonly clock: StillClock;
   readonly calls: readonly Call[];
 }
 
-/** Runs `work` while the daemon listens. */
+/** Runs `work` against a fake daemon that implements `operations`. */
 export function withParts(
   operations: Partial<AllOperations>,
   work: (parts: TestParts) => Promise<void>,

@@ -4,22 +4,22 @@ import path from "node:path";
 import { findProgram } from "../peers/programs.ts";
 import { cacheFolder, keptFolder } from "./kept-folder.ts";
 
-/** A kernel of Debian's, unpacked for guests and never installed. */
+/** A Debian kernel package, extracted for booting guests and never installed on the host. */
 export interface DebianKernel {
-  /** `6.1.0-56-amd64`. */
+  /** The kernel release, such as `6.1.0-56-amd64`. */
   readonly version: string;
-  /** What unpacking the package gave. */
+  /** The directory containing the extracted package. */
   readonly folder: string;
-  /** What boots. */
+  /** Path to the bootable vmlinuz image. */
   readonly image: string;
 }
 
-/** What depends on the newest kernel of this Debian. */
+/** The metapackage that depends on the latest kernel in this Debian release. */
 const metaPackage = "linux-image-amd64";
 
 /**
- * The kernel that guests boot: the one in the cache, or else Debian's newest, which is fetched with apt-get.
- * Removing its folder from the cache is how one gets a newer one. Throws when it cannot be had.
+ * Returns the cached guest kernel, downloading Debian's latest with apt-get on a cache miss. To upgrade,
+ * delete its cache directory. Throws if no kernel can be obtained.
  */
 export function debianKernel(say: (line: string) => void): DebianKernel {
   if (process.arch !== "x64")
@@ -34,7 +34,7 @@ function fetch(folder: string, say: (line: string) => void): void {
   try {
     download(folder, say);
   } catch {
-    // No lists of packages are here, or they name one that is no longer there.
+    // The package lists may be missing or stale.
     run(folder, "apt-get", "update", "-q");
     download(folder, say);
   }
@@ -51,11 +51,11 @@ function download(folder: string, say: (line: string) => void): void {
   const [, name] = /^Depends:.*?\b(linux-image-[^\s,]+)/m.exec(described) ?? [];
   if (name === undefined) throw new Error(`apt-cache knows no kernel that ${metaPackage} depends on`);
   say(`fetching Debian's ${name} for guests`);
-  // apt's own user may not write to the cache of root.
+  // Download as root, because the _apt user cannot write to root's cache directory.
   run(folder, "apt-get", "-q", "-o", "APT::Sandbox::User=root", "download", name);
 }
 
-/** The files of the modules that loading these takes, in the order in which they are loaded. */
+/** Returns the files of the named kernel modules and their dependencies, in load order. */
 export function moduleFiles({ folder, version }: DebianKernel, names: readonly string[]): readonly string[] {
   const lines = names.flatMap((name) =>
     run(folder, "modprobe", "-d", folder, "-S", version, "--show-depends", name).split("\n"),

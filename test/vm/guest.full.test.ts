@@ -20,7 +20,7 @@ import { runInGuest } from "./guest.ts";
 
 const quiet = () => {};
 
-/** A folder like the repository, with these files of tests, whose text needs no compiling. */
+/** Runs `work` in a fake checkout containing the given test files, which must be plain JavaScript. */
 async function inCheckout(
   files: Readonly<Record<string, string>>,
   work: (folder: string) => Promise<void>,
@@ -39,10 +39,10 @@ async function inCheckout(
   }
 }
 
-/** The runner, with what it prints. */
+/** Spawns the test runner and captures its output. */
 function runTests(folder: string, args: readonly string[], settings: Readonly<Record<string, string>> = {}) {
   const script = path.join(repositoryFolder(), "scripts/test.mjs");
-  // Otherwise the runner believes that it is a file of tests itself.
+  // Unset NODE_TEST_CONTEXT, or the runner would behave as a node:test child process.
   const { NODE_TEST_CONTEXT: _, ...env } = process.env;
   const child = spawn(process.execPath, [script, ...args], {
     cwd: folder,
@@ -56,12 +56,12 @@ function runTests(folder: string, args: readonly string[], settings: Readonly<Re
   return { child, closed };
 }
 
-/** The guests that a process runs. */
+/** Returns the PIDs of a process's running QEMU children. */
 function guestsOf({ pid }: Pick<ChildProcess, "pid">): readonly string[] {
   return readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").split(" ").filter(isGuest);
 }
 
-/** Whether it is a guest that has not ended; one that has may stay in the list until somebody asks for its status. */
+/** Whether `pid` is a live QEMU process. Zombies are excluded, as they stay listed until reaped. */
 function isGuest(pid: string): boolean {
   try {
     const [, name = "", state] = /\((.*)\) (\S)/.exec(readFileSync(`/proc/${pid}/stat`, "utf8")) ?? [];
@@ -71,7 +71,7 @@ function isGuest(pid: string): boolean {
   }
 }
 
-/** Writes to the machine's files as it sees them, and tells what it sees. */
+/** Source of a test that checks the guest environment and writes marker files in several places. */
 const passing = (marker: string) => `
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -91,7 +91,7 @@ import { test } from "node:test";
 test("fails", () => { throw new Error("as it should"); });
 `;
 
-test("what fails in the guest fails the run, after its closing lines; what is written there stays there", async () => {
+test("a guest test failure fails the run with full output, and guest writes never reach the host", async () => {
   const marker = `weft-guest-${process.pid}`;
   await inCheckout({ passing: passing(marker), failing }, async (folder) => {
     const { child, closed } = runTests(folder, ["--vm", "ing.test"], { WEFT_TEST_SETTING: "as 'told'" });
@@ -112,7 +112,7 @@ test("what fails in the guest fails the run, after its closing lines; what is wr
   });
 });
 
-test("both halves run, each file in one of them, and the second fails where its kernel lacks something too", async () => {
+test("a full run executes each test file exactly once, on either the host or the guest", async () => {
   const dist = path.join(repositoryFolder(), "dist/test/needs-kernel.js");
   const plain = 'import { test } from "node:test";\ntest("ran in " + process.pid, () => {});\n';
   const needing = `import { needsKernel } from ${JSON.stringify(dist)};\n\nneedsKernel("802.1Q", "dummy");\n\n${plain}`;
@@ -124,7 +124,7 @@ test("both halves run, each file in one of them, and the second fails where its 
   });
 });
 
-test("a guest that is not done in time is killed, and the run fails with words that say so", async () => {
+test("kills a guest that times out and reports the timeout", async () => {
   const started = runInGuest(debianKernel(quiet), {
     command: ["sleep", "infinity"],
     folder: "/",
@@ -135,7 +135,7 @@ test("a guest that is not done in time is killed, and the run fails with words t
   assert.deepEqual(guestsOf(process), []);
 });
 
-test("a guest whose first program fails ends the run with words that say so", async () => {
+test("reports the exit code and output when QEMU fails to start", async () => {
   const kernel = debianKernel(quiet);
   let printed = "";
   const output = (chunk: Buffer) => {
@@ -147,7 +147,7 @@ test("a guest whose first program fails ends the run with words that say so", as
   assert.match(printed, /no-such-image/);
 });
 
-test("a guest whose kernel panics ends the run with the last words of its console", async () => {
+test("includes the end of the console log in the error when the guest kernel panics", async () => {
   const crash = ["sh", "-c", "echo c >/proc/sysrq-trigger"];
   const command = { command: crash, folder: "/", limitMs: 120_000, output: quiet };
   await assert.rejects(
@@ -157,18 +157,18 @@ test("a guest whose kernel panics ends the run with the last words of its consol
 });
 
 for (const signal of ["SIGINT", "SIGKILL"] as const)
-  test(`nothing is left of a guest whose run is ended by ${signal}`, async () => {
+  test(`leaves no guest process or temporary files after the runner receives ${signal}`, async () => {
     const before = readdirSync(tmpdir()).filter((name) => name.startsWith("weft-guest-"));
     await inCheckout({ endless: "setInterval(() => {}, 1000);" }, async (folder) => {
       const { child, closed } = runTests(folder, ["--vm", "endless"]);
       let guests: readonly string[] = [];
-      await until("the guest runs", () => {
+      await until("the guest is running", () => {
         guests = guestsOf(child);
         return guests.length > 0;
       });
       child.kill(signal);
       const printed = await closed;
-      await until("the guest has ended", () => !guests.some(isGuest));
+      await until("the guest has exited", () => !guests.some(isGuest));
       assert.notEqual(child.exitCode, 0);
       if (signal === "SIGINT") assert.match(printed, /the guest was killed: the run was interrupted/);
     });
@@ -176,7 +176,7 @@ for (const signal of ["SIGINT", "SIGKILL"] as const)
     assert.deepEqual(after, before);
   });
 
-test("a guest that does not boot in time boots once more, and then fails", async () => {
+test("retries once when the guest boot times out, then fails", async () => {
   let printed = "";
   const output = (chunk: Buffer) => {
     printed += chunk;

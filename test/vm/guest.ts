@@ -8,38 +8,38 @@ import { findProgram, programFolders } from "../peers/programs.ts";
 import { type DebianKernel, moduleFiles } from "./debian-kernel.ts";
 import { type DiskFile, memoryDisk } from "./memory-disk.ts";
 
-/** What a guest is made for. */
+/** A command to run in a guest VM. */
 export interface GuestCommand {
-  /** The program and its arguments, found as on this machine: the guest's root is this machine's, as it is now. */
+  /** The executable and its arguments. Host paths work because the guest mounts the host's root. */
   readonly command: readonly string[];
-  /** Where it runs. */
+  /** The working directory. */
   readonly folder: string;
-  /** Added to what every guest has: PATH, HOME and TMPDIR. */
+  /** Environment variables in addition to the default PATH, HOME and TMPDIR. */
   readonly env?: Readonly<Record<string, string>>;
-  /** How long the guest may take, ms. */
+  /** Timeout for the whole run, including boot. */
   readonly limitMs: number;
-  /** How long the guest may take until it begins the command, ms. Default: two minutes. A boot takes some seconds. */
+  /** Boot timeout. Defaults to two minutes, though a boot normally takes seconds. */
   readonly bootLimitMs?: number;
   /**
-   * Gives the guest one processor, and a clock that goes on by 1 ns with each instruction. Its programs then keep their time limits
-   * however slow the emulator is (https://www.qemu.org/docs/master/devel/tcg-icount.html).
+   * Runs the guest on one CPU with a clock that advances 1 ns per instruction, so that slow emulation cannot
+   * trigger timeouts in the guest (https://www.qemu.org/docs/master/devel/tcg-icount.html).
    */
   readonly countsInstructions?: boolean;
-  /** Ends the guest before its time. */
+  /** Kills the guest when aborted. */
   readonly signal?: AbortSignal;
-  /** Takes what the guest prints, as it comes. */
+  /** Receives the guest's output as it arrives. */
   readonly output: (chunk: Buffer) => void;
 }
 
-/** MiB of memory, which also hold all that is written in the guest. Taken of the machine only as it is used. */
+/** Guest RAM in MiB, which also backs all guest file writes. The host allocates it on demand. */
 const memory = 3072;
-/** What the memory disk loads, with all that these need: the way to the machine's files, and a layer above them. */
+/** Modules that the initramfs loads to mount the host's root over 9p with an overlay on top. */
 const firstModules = ["virtio_pci", "9pnet_virtio", "9p", "overlay"];
 
 /**
- * Runs a command in a virtual machine with another kernel than this machine's, whose files it sees as they are
- * here and writes in memory only; it has no network. Gives the command's exit status. Throws when the guest ends
- * without one, and when its time is over. Nothing of it is left then, nor when this process is killed.
+ * Runs a command in a VM with the given kernel and returns its exit code. The guest sees the host's files,
+ * keeps its writes in memory and has no network. Throws on timeout or if the guest stops without an exit
+ * code. The VM is always cleaned up, even if this process is killed.
  */
 export async function runInGuest(kernel: DebianKernel, command: GuestCommand): Promise<number> {
   try {
@@ -51,11 +51,11 @@ export async function runInGuest(kernel: DebianKernel, command: GuestCommand): P
   }
 }
 
-/** With several emulated processors, QEMU 7.2 rarely hangs in the kernel's early boot. The command has not begun then. */
+/** QEMU 7.2 occasionally hangs in early boot with multiple vCPUs, before the command starts. */
 class BootHang extends Error {}
 
 async function bootAndRun(kernel: DebianKernel, command: GuestCommand): Promise<number> {
-  // Both files have no name any more once they are open: qemu finds them by their descriptors, 3 and 4.
+  // Both files are unlinked once open. QEMU accesses them as file descriptors 3 and 4.
   const disk = namelessFile(memoryDisk(diskFiles(kernel, command)));
   const log = namelessFile(Buffer.alloc(0));
   const readLog = () => readFileSync(`/proc/self/fd/${log}`, "utf8");
@@ -77,12 +77,12 @@ async function runQemu(
   fds: readonly number[],
   hasBooted: () => boolean,
 ): Promise<void> {
-  // It hears of the end of this process from the kernel, however that comes.
+  // With --pdeathsig, the kernel kills QEMU if this process exits for any reason.
   const args = ["--pdeathsig", "KILL", findProgram("qemu-system-x86_64"), ...machine(image, command)];
   const child = spawn(findProgram("setpriv"), args, { stdio: ["ignore", "pipe", "pipe", ...fds] });
   child.stdout?.on("data", command.output);
   child.stderr?.on("data", command.output);
-  const ended = once(child, "close") as Promise<[number | null, NodeJS.Signals | null]>; // what "close" tells
+  const ended = once(child, "close") as Promise<[number | null, NodeJS.Signals | null]>; // [code, signal]
   const killer = killWhen(child, command, hasBooted);
   try {
     const [code, by] = await ended;
@@ -93,7 +93,7 @@ async function runQemu(
   }
 }
 
-/** Kills the guest when its time is over or somebody wants its end, and says which it was. */
+/** Kills the guest on timeout or abort, and records the reason. */
 function killWhen(
   child: ChildProcess,
   { limitMs, bootLimitMs = 120_000, signal }: GuestCommand,
@@ -124,8 +124,8 @@ function killWhen(
 }
 
 /**
- * The virtual machine. It is emulated in software: stock guest kernels do not boot under the KVM of every
- * machine that is itself virtual. The first serial line is the command's, the second the guest's console.
+ * Returns the QEMU arguments. Uses software emulation because stock kernels fail to boot under nested KVM on
+ * some hosts. The first serial port carries the command's output and the second is the console.
  */
 function machine(image: string, { countsInstructions = false }: GuestCommand): readonly string[] {
   const processors = countsInstructions
@@ -159,7 +159,7 @@ function diskFiles(kernel: DebianKernel, command: GuestCommand): readonly DiskFi
   ];
 }
 
-/** What stage.sh reads: where things are, and the command as a function. */
+/** Generates the script that stage.sh sources: module path, environment and `run_command`. */
 function commandScript(
   { folder: kernel }: DebianKernel,
   { command, folder, env = {} }: GuestCommand,
@@ -173,19 +173,19 @@ function commandScript(
   ].join("\n");
 }
 
-/** A kernel that panics says why above its registers and its stack, which are 60 lines and more. */
+/** A kernel panic prints its cause before 60 or more lines of registers and stack trace. */
 const lastLineCount = 120;
 
 function lastLines(text: string): string {
   return text.trimEnd().split(/\r?\n/).slice(-lastLineCount).join("\n");
 }
 
-/** Text as one word of a shell's. */
+/** Quotes a string as a single shell argument. */
 function quoted(text: string): string {
   return `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
-/** A file that goes when the last descriptor of it is closed. */
+/** Returns the descriptor of an unlinked temporary file, which is freed on last close. */
 function namelessFile(content: Uint8Array): number {
   const folder = mkdtempSync(path.join(tmpdir(), "weft-guest-"));
   try {

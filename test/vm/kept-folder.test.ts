@@ -17,16 +17,16 @@ function inTemporaryFolder(work: (folder: string, kept: string) => void): void {
 const put = (text: string) => (empty: string) => writeFileSync(path.join(empty, "file"), text);
 const read = (folder: string) => readFileSync(path.join(folder, "file"), "utf8");
 
-test("a folder is filled once, and found the next time", () => {
+test("populates the cache directory once and reuses it", () => {
   inTemporaryFolder((_folder, kept) => {
     assert.equal(read(keptFolder(kept, put("first"))), "first");
-    const refuse = () => assert.fail("it is there already");
+    const refuse = () => assert.fail("expected a cache hit");
     assert.equal(read(keptFolder(kept, refuse)), "first");
     assert.deepEqual(readdirSync(path.dirname(kept)), ["kernel"]);
   });
 });
 
-test("a fill that fails half-way leaves nothing, and the next one begins anew", () => {
+test("cleans up a partial cache entry and retries from scratch", () => {
   inTemporaryFolder((_folder, kept) => {
     const half = (empty: string) => {
       put("half")(empty);
@@ -38,7 +38,7 @@ test("a fill that fails half-way leaves nothing, and the next one begins anew", 
   });
 });
 
-test("what a killed process left is removed, and what a living one fills is left alone", () => {
+test("removes partial entries left by dead processes but not by live ones", () => {
   inTemporaryFolder((_folder, kept) => {
     const [dead, living] = [`${kept}.999999999`, `${kept}.${process.ppid}`];
     for (const unfinished of [dead, living]) mkdirSync(unfinished, { recursive: true });
@@ -47,11 +47,11 @@ test("what a killed process left is removed, and what a living one fills is left
   });
 });
 
-test("of two that fill it at a time the first to end wins, and both get it", () => {
+test("uses the first completed entry when two processes populate the cache concurrently", () => {
   inTemporaryFolder((_folder, kept) => {
     const slow = (empty: string) => {
       put("slow")(empty);
-      // Another process ends while this one fills.
+      // Simulate another process finishing first.
       mkdirSync(kept);
       put("fast")(kept);
     };

@@ -2,14 +2,15 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs"
 import { homedir } from "node:os";
 import path from "node:path";
 
-/** Where what was fetched is kept for the next time, outside of any work tree. */
+/** Returns the download cache directory, which is outside any work tree. */
 export function cacheFolder(): string {
   return path.join(process.env.XDG_CACHE_HOME || path.join(homedir(), ".cache"), "weft");
 }
 
 /**
- * A folder that is filled once and kept: what `fill` puts into an empty folder appears at `folder` when all of
- * it is there. A fill that throws leaves nothing; what a killed process left is removed by the next.
+ * Returns `folder`, populating it on first use. `fill` writes to a staging directory that is then renamed
+ * atomically. If `fill` throws, nothing is left behind. Leftovers from a killed process are removed on the
+ * next attempt.
  */
 export function keptFolder(folder: string, fill: (empty: string) => void): string {
   if (existsSync(folder)) return folder;
@@ -21,7 +22,7 @@ export function keptFolder(folder: string, fill: (empty: string) => void): strin
     fill(unfinished);
     renameSync(unfinished, folder);
   } catch (error) {
-    // Another process may have been faster.
+    // Another process may have won the race.
     if (!existsSync(folder)) throw error;
   } finally {
     rmSync(unfinished, { recursive: true, force: true });

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { findProgram } from "../peers/programs.ts";
 import { type DiskFile, memoryDisk } from "./memory-disk.ts";
 
-test("cpio unpacks what was packed, whatever the lengths of names and contents", () => {
+test("cpio extracts the archive correctly for every name and content alignment", () => {
   const files: readonly DiskFile[] = [
     { name: "folder", content: "folder" },
     ...["", "a", "ab", "abc", "abcd", "\0\n".repeat(4000)].map((content, i) => ({

@@ -1,17 +1,17 @@
-/** A file of a memory disk. */
+/** A file or directory in an initramfs. */
 export interface DiskFile {
-  /** Without a slash at its beginning; its folder comes before it as a file of its own. */
+  /** Path without a leading slash. The parent directory must appear as an earlier entry. */
   readonly name: string;
   readonly content: Uint8Array | "folder";
 }
 
-/** File types and rights of include/uapi/linux/stat.h. */
+/** File type and permission bits from include/uapi/linux/stat.h. */
 const folderMode = 0o040755;
 const programMode = 0o100755;
 
 /**
- * An archive that the kernel unpacks as its first file system: the "newc" form of cpio, as
- * Documentation/driver-api/early-userspace/buffer-format.rst of the kernel has it. All files are root's.
+ * Builds an initramfs in the cpio "newc" format, as specified in the kernel's
+ * Documentation/driver-api/early-userspace/buffer-format.rst. All files are owned by root.
  */
 export function memoryDisk(files: readonly DiskFile[]): Buffer {
   const parts: Buffer[] = [];
@@ -23,7 +23,7 @@ export function memoryDisk(files: readonly DiskFile[]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** The header's fields: inode, mode, owner, group, links, time, size, device (2), device it stands for (2), name's length, sum. */
+/** Header fields: ino, mode, uid, gid, nlink, mtime, size, dev (2), rdev (2), namesize, checksum. */
 function entry(name: string, mode: number, content: Buffer, inode: number): Buffer[] {
   const fields = [inode, mode, 0, 0, 1, 0, content.length, 0, 0, 0, 0, Buffer.byteLength(name) + 1, 0];
   const numbers = fields.map((field) => field.toString(16).padStart(8, "0")).join("");

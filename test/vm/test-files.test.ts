@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { repositoryFolder } from "../fixture-file.ts";
 import { divide, findTestFiles, kernelTests, neededFeatures, type TestFile, usesPeer } from "./test-files.ts";
 
-test("what a file needs is read from its text, on one line or on several", () => {
+test("parses single-line and multiline needsKernel calls", () => {
   const rows: readonly (readonly [string, readonly string[]])[] = [
     ["", []],
     ['needsKernel("802.1Q");', ["802.1Q"]],
@@ -17,7 +17,7 @@ test("what a file needs is read from its text, on one line or on several", () =>
   for (const [text, needs] of rows) assert.deepEqual(neededFeatures("a.test.ts", text), needs, text);
 });
 
-test("what cannot be read, or is no feature that src/facts knows, is refused", () => {
+test("rejects malformed needsKernel calls and unknown features", () => {
   const rows: readonly (readonly [RegExp, string])[] = [
     [/a\.test\.ts: needsKernel\(…\) has to stand at the left margin/, '  needsKernel("vxlan");'],
     [/has to stand at the left margin/, 'needsKernel("vxlan"); needsKernel("ESP");'],
@@ -27,7 +27,7 @@ test("what cannot be read, or is no feature that src/facts knows, is refused", (
   for (const [words, text] of rows) assert.throws(() => neededFeatures("a.test.ts", text), words);
 });
 
-test("files go where their kernel is, each to one of the two", () => {
+test("assigns a test file to the guest only if the host is missing a feature it needs", () => {
   const file = (source: string, ...needs: TestFile["needs"]): TestFile => ({ source, compiled: "", needs });
   const files = [file("none"), file("here", "bridge"), file("there", "bridge", "vxlan"), file("esp", "ESP")];
   const names = (half: readonly TestFile[]) => half.map(({ source }) => source);
@@ -42,7 +42,7 @@ test("files go where their kernel is, each to one of the two", () => {
   assert.deepEqual(names(divide(files, new Set()).host), names(files));
 });
 
-test("a file that was not compiled is refused, for nothing would run it", () => {
+test("rejects an uncompiled test file instead of silently skipping it", () => {
   const root = mkdtempSync(path.join(tmpdir(), "weft-test-files-"));
   try {
     for (const folder of ["test/deep", "dist/test"]) mkdirSync(path.join(root, folder), { recursive: true });
@@ -59,7 +59,7 @@ test("a file that was not compiled is refused, for nothing would run it", () => 
   }
 });
 
-test("tests of the kernel are those that make a namespace, themselves or by what they import", () => {
+test("classifies files that directly or indirectly create a namespace as kernel tests", () => {
   const root = repositoryFolder();
   const files = findTestFiles(root, []);
   const kernel = new Set(kernelTests(root, files).map(({ source }) => source));
@@ -75,7 +75,7 @@ test("tests of the kernel are those that make a namespace, themselves or by what
     assert.ok(!kernel.has(`test/${name}.test.ts`), name);
 });
 
-test("Docker is fetched before a guest starts, and only for the files that run it", () => {
+test("detects which test files need Docker downloaded before the guest starts", () => {
   const root = repositoryFolder();
   const needs = (word: string) => usesPeer(root, findTestFiles(root, [word]), "docker-releases.ts");
   assert.deepEqual([needs("cluster/docker/ipvlan"), needs("e2e/vlan-trunk")], [true, false]);

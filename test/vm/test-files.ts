@@ -2,19 +2,18 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { type Need, needNames } from "../kernel-needs.ts";
 
-/** A file of tests. */
 export interface TestFile {
-  /** As people name it, `test/e2e/boot.test.ts`. */
+  /** The source path, such as `test/e2e/boot.test.ts`. */
   readonly source: string;
-  /** What is run, `dist/test/e2e/boot.test.js`. */
+  /** The compiled path, such as `dist/test/e2e/boot.test.js`. */
   readonly compiled: string;
-  /** What it says that it needs of the kernel. */
+  /** The kernel features that the file declares with `needsKernel`. */
   readonly needs: readonly Need[];
 }
 
 /**
- * The files of tests below the folder `test` of `root` whose path has one of these words in it; all, when
- * there are no words. Throws when one was not compiled, for then it would not run.
+ * Finds the test files under `root`/test whose path contains any of `words`, or all of them if the list is
+ * empty. Throws if a file is not compiled, since it would otherwise be skipped.
  */
 export function findTestFiles(root: string, words: readonly string[]): readonly TestFile[] {
   return readdirSync(path.join(root, "test"), { recursive: true, encoding: "utf8" })
@@ -34,7 +33,7 @@ export function findTestFiles(root: string, words: readonly string[]): readonly 
     });
 }
 
-/** What the text of a file gives to needsKernel(). Throws when it is there in a form that cannot be read so. */
+/** Extracts the needsKernel() arguments from source text. Throws if a call cannot be parsed. */
 export function neededFeatures(file: string, text: string): readonly Need[] {
   const calls = [...text.matchAll(/^needsKernel\(([^)]*)\);$/gm)];
   const mentions = text.match(/^[ \t]*needsKernel\(/gm)?.length ?? 0;
@@ -52,7 +51,7 @@ function featureNamed(file: string, quoted: string): Need {
   throw new Error(`${file} needs ${quoted} of the kernel, which src/facts does not know`);
 }
 
-/** Files for this machine's own kernel, and for a guest's: those that need what this one lacks. */
+/** Splits files between host and guest. A file runs in the guest if it needs a `missing` feature. */
 export function divide(
   files: readonly TestFile[],
   missing: ReadonlySet<Need>,
@@ -61,10 +60,10 @@ export function divide(
   return { host: files.filter((file) => !lacking(file)), guest: files.filter(lacking) };
 }
 
-/** Folders whose tests ask the kernel for something, most of them for what cannot be told by their imports. */
+/** Directories whose tests depend on the kernel, usually in ways that their imports do not show. */
 const kernelFolders = ["kernel", "runtime", "e2e"].map((folder) => path.join("test", folder, path.sep));
 
-/** Those in these folders, and all that say what they need of a kernel or make a network namespace by what they import. */
+/** Selects the files that are in `kernelFolders`, declare kernel needs or import the netns fixture. */
 export function kernelTests(root: string, files: readonly TestFile[]): readonly TestFile[] {
   const fixture = path.join("test", "netns-fixture.ts");
   return files.filter(
@@ -75,12 +74,15 @@ export function kernelTests(root: string, files: readonly TestFile[]): readonly 
   );
 }
 
-/** Whether one of the files uses this file of test/peers. A guest has no network, so what a peer fetches has to be there before. */
+/**
+ * Whether any file imports the given module from test/peers. Guests have no network, so anything that module
+ * downloads must be fetched beforehand.
+ */
 export function usesPeer(root: string, files: readonly TestFile[], peer: string): boolean {
   return files.some(({ source }) => importsOf(root, source).has(path.join("test", "peers", peer)));
 }
 
-/** The files below `test` that a file imports, itself or by others. */
+/** Returns `source` and all files under `test` that it transitively imports. */
 function importsOf(root: string, source: string): ReadonlySet<string> {
   const found = new Set([source]);
   for (const file of found) {

@@ -8,9 +8,9 @@ import { needsKernel } from "../needs-kernel.ts";
 needsKernel("NFS");
 
 /**
- * Starts the kernel's NFS server in the current network namespace, with the folder $0 as its export. It writes what rpc.mountd would
- * answer (nfsd(7)), because Debian's package with that program would start a server on the machine. 9218 means: with fsid, without a check
- * of subtrees, from any port.
+ * Starts the kernel NFS server in the current network namespace and exports $0/export. It fills the export
+ * caches directly (nfsd(7)) instead of running rpc.mountd, whose Debian package would start a server on the
+ * host. The flags value 9218 means fsid, no_subtree_check and insecure (any source port).
  */
 const startServer = `mount -t tmpfs tmpfs "$0/export"; mount -t nfsd nfsd "$0/nfsd"; cd "$0/nfsd"
 ip link set lo up
@@ -22,7 +22,7 @@ echo "client $0/export 2147483647 9218 65534 65534 0" > /proc/net/rpc/nfsd.expor
 printf '%s\\n' "client 1 \\\\x00000000 2147483647 $0/export" > /proc/net/rpc/nfsd.fh/channel`;
 const stopServer = 'echo 0 > "$0/nfsd/threads"; umount -l "$0/nfsd" "$0/export"';
 
-/** Runs `work` with a daemon that has the NFS volume `shared`, and a function that reads a file on the server. */
+/** Runs `work` with a daemon that has NFS volume `shared` and a function to read server-side files. */
 function withNfsVolume(
   work: (daemon: TestDaemon, read: (file: string) => string) => Promise<void>,
 ): Promise<void> {
@@ -40,7 +40,7 @@ function withNfsVolume(
   });
 }
 
-test("stores a container's files on an NFS server that is given by name", () =>
+test("stores a container's files on an NFS server specified by hostname", () =>
   withNfsVolume(async (daemon, read) => {
     await daemon.ok(..."run --rm -v shared:/data --rootfs / sh -c".split(" "), "echo hello > /data/file");
     await daemon.ok("volume", "rm", "shared");

@@ -42,7 +42,7 @@ function volumeTest(
 }
 
 volumeTest(
-  "a volume keeps its files until it is removed, and a sandbox keeps the volume",
+  "keeps a volume's files until it is removed, and rejects removal while it is in use",
   async (volumes, root, used) => {
     const path = await volumes.open(volume("data"));
     writeFileSync(join(path, "row"), "1");
@@ -62,7 +62,7 @@ volumeTest(
   },
 );
 
-volumeTest("a volume with options is mounted while sandboxes have it", async (volumes, _, used) => {
+volumeTest("mounts a volume with options only while it is in use", async (volumes, _, used) => {
   const request = volume("cache", { type: "tmpfs", device: "tmpfs", o: "size=1m,noexec,nosuid,nodev" });
   const path = await volumes.open(request);
   writeFileSync(join(path, "shared"), "");
@@ -81,10 +81,10 @@ volumeTest("a volume with options is mounted while sandboxes have it", async (vo
   assert.equal(existsSync(path), false);
 });
 
-volumeTest("the removal of a bound volume leaves the host's files and mounts", async (volumes, root) => {
+volumeTest("removing a bind volume leaves host files and mounts intact", async (volumes, root) => {
   const device = join(root, "mine");
   mkdirSync(join(device, "below"), { recursive: true });
-  sys.mount(null, root, null, 1 << 20, null); // MS_SHARED, as systemd has it
+  sys.mount(null, root, null, 1 << 20, null); // MS_SHARED, as under systemd
   sys.mount("tmpfs", join(device, "below"), "tmpfs", 0, null);
   const path = await volumes.open(volume("mine", { type: "none", device, o: "rbind,ro" }));
   assert.throws(() => writeFileSync(join(path, "new"), ""), { code: "EROFS" });
@@ -92,7 +92,7 @@ volumeTest("the removal of a bound volume leaves the host's files and mounts", a
   assert.equal(isMountPoint(join(device, "below")), true);
 });
 
-volumeTest("a volume that cannot be is refused, and no message shows its password", async (volumes, root) => {
+volumeTest("rejects invalid volumes without leaking passwords in errors", async (volumes, root) => {
   for (const [request, reason] of [
     [volume("../x"), /invalid volume name/],
     [volume("a", { size: "10" }), /unknown option size/],

@@ -14,8 +14,8 @@ import { repositoryFolder } from "../../fixture-file.ts";
 import { everythingOf, fakeService, inTurn } from "../fake-service.ts";
 import { withFolder, withServer } from "../http-fixture.ts";
 
-describe("a client without a daemon", () => {
-  it("names the socket and says what to do", () =>
+describe("WeftClient when the daemon is unreachable", () => {
+  it("reports the socket path and suggests running weft up", () =>
     withFolder(async (folder) => {
       const socketPath = path.join(folder, "weft.sock");
       const message = `cannot reach the daemon at ${socketPath}: is it running? start it with \`weft up\``;
@@ -26,7 +26,7 @@ describe("a client without a daemon", () => {
       await assert.rejects(new WeftClient({ socketPath: folder }).ping(), { code: "DAEMON_UNREACHABLE" });
     }));
 
-  it("reports a missing permission", () =>
+  it("reports permission denied on the socket", () =>
     withServer(fakeService().service, async ({ socketPath }) => {
       chmodSync(path.dirname(socketPath), 0o755);
       const client = new URL("../../../src/api/client/index.js", import.meta.url);
@@ -47,7 +47,7 @@ describe("a client without a daemon", () => {
     }));
 });
 
-it("a node says that no manager answers, whatever number of addresses the manager's host has", async () => {
+it("throws MANAGER_UNREACHABLE whether the manager resolves to one address or several", async () => {
   const both = [
     { address: "127.0.0.1", family: 4 },
     { address: "::1", family: 6 },
@@ -62,10 +62,8 @@ it("a node says that no manager answers, whatever number of addresses the manage
   }
 });
 
-describe("a client that keeps connections open", () => {
-  /**
-   * A daemon that closes a connection when a second request arrives on it, like one that has just decided to close it.
-   */
+describe("WeftClient with keep-alive", () => {
+  /** Simulates the keep-alive race: the daemon closes each connection as its second request arrives. */
   async function withHastyDaemon(work: (client: WeftClient, asked: readonly string[]) => Promise<void>) {
     await withFolder(async (folder) => {
       const asked: string[] = [];
@@ -91,13 +89,13 @@ describe("a client that keeps connections open", () => {
     });
   }
 
-  it("repeats a GET request if the daemon has closed the connection", () =>
+  it("retries a GET when the daemon closes the connection", () =>
     withHastyDaemon(async (client, asked) => {
       for (let i = 0; i < 3; i++) assert.deepEqual(await client.networks(), []);
       assert.deepEqual(asked, ["GET", "GET", "GET"]);
     }));
 
-  it("opens a new connection for each change, which must not be repeated", () =>
+  it("uses a new connection for each write, since writes can't be retried", () =>
     withHastyDaemon(async (client, asked) => {
       assert.deepEqual(await client.networks(), []);
       await client.removeNetwork("one");
@@ -106,56 +104,61 @@ describe("a client that keeps connections open", () => {
     }));
 });
 
-describe("a client whose daemon", () => {
+describe("WeftClient given a bad response", () => {
   const answers: readonly (readonly [what: string, answer: string, code: string, message: string])[] = [
     [
-      "closes without an answer",
+      "closes without responding",
       "",
       "RESPONSE_LOST",
       "the connection to the daemon at SOCKET broke before it answered: the request may have been carried out or not",
     ],
-    ["closes within the headers", "HTTP/1.1 200 OK\r\nCont", "RESPONSE_LOST", ""],
-    ["closes within the body", "HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{", "RESPONSE_LOST", ""],
+    ["disconnects partway through the headers", "HTTP/1.1 200 OK\r\nCont", "RESPONSE_LOST", ""],
     [
-      "closes within the body of an error",
+      "disconnects partway through the body",
+      "HTTP/1.1 200 OK\r\nContent-Length: 50\r\n\r\n{",
+      "RESPONSE_LOST",
+      "",
+    ],
+    [
+      "disconnects partway through the body of an error",
       "HTTP/1.1 404 Not Found\r\nContent-Length: 50\r\n\r\n{",
       "RESPONSE_LOST",
       "",
     ],
-    ["does not answer with HTTP", "SSH-2.0-OpenSSH_9\r\n", "RESPONSE_LOST", ""],
+    ["does not respond with HTTP", "SSH-2.0-OpenSSH_9\r\n", "RESPONSE_LOST", ""],
     [
-      "does not answer with JSON",
+      "does not respond with JSON",
       answerOf(200, "<html>"),
       "INVALID_RESPONSE",
       "the daemon's answer is not valid JSON",
     ],
     [
-      "answers with an error status and no body",
+      "returns an error status with an HTML body",
       answerOf(502, "<html>"),
       "INVALID_RESPONSE",
       "the daemon answered with status 502, but without an error message",
     ],
     [
-      "answers with an error status and an incomplete error",
+      "returns a malformed error body",
       answerOf(500, '{"message":7}'),
       "INVALID_RESPONSE",
       "the daemon answered with status 500, but without an error message",
     ],
     [
-      "answers with an error code of a later version",
+      "returns an unknown error code",
       answerOf(400, '{"message":"no moon","code":"NO_MOON"}'),
       "INVALID_RESPONSE",
       "no moon",
     ],
     [
-      "answers with an error code that is a property of every object",
+      "returns an Object.prototype key as the error code",
       answerOf(400, '{"message":"no","code":"toString"}'),
       "INVALID_RESPONSE",
       "no",
     ],
   ];
   for (const [what, answer, code, message] of answers)
-    it(`${what} throws ${code}`, () =>
+    it(`throws ${code} when the daemon ${what}`, () =>
       withFolder(async (folder) => {
         const socketPath = path.join(folder, "s");
         const server = net.createServer((socket) => {
@@ -176,8 +179,8 @@ describe("a client whose daemon", () => {
       }));
 });
 
-describe("a client", () => {
-  it("refuses a reference that would change the path", async () => {
+describe("WeftClient", () => {
+  it("rejects an empty, . or .. name that would alter the URL path", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ client }) => {
       for (const reference of ["", ".", ".."])
@@ -189,7 +192,7 @@ describe("a client", () => {
     });
   });
 
-  it("aborts all requests when its own signal fires", async () => {
+  it("aborts all requests when the client's signal fires", async () => {
     const { service } = fakeService({ container: () => new Promise(() => {}) });
     await withServer(service, async ({ socketPath }) => {
       const signal = AbortSignal.timeout(20);
@@ -199,7 +202,7 @@ describe("a client", () => {
     });
   });
 
-  it("only plans changes if it is a PlanningClient", async () => {
+  it("PlanningClient turns writes into dry runs", async () => {
     const plan = {
       Status: 201,
       Response: { Id: "4f", Warnings: [] },
@@ -218,7 +221,7 @@ describe("a client", () => {
     ]);
   });
 
-  it("as a PlanningClient, sends questions and plans as they are, and throws a planned refusal", async () => {
+  it("PlanningClient passes reads and plan requests through, and throws dry-run errors", async () => {
     const plan = { Status: 404, Response: { code: "NETWORK_NOT_FOUND", message: "no web" }, Steps: [] };
     const removal = { Method: "DELETE", Path: "/v1/networks/web" } as const;
     const { service, calls } = fakeService({ plan: async () => plan });
@@ -235,23 +238,23 @@ describe("a client", () => {
     ]);
   });
 
-  it("leaves parameters without a value out of the query", () => {
+  it("omits unset parameters from the query string", () => {
     const query = { all: false, since: undefined, filters: {} };
     assert.equal(requestOf("GET", "/v1/things", { query }).Path, "/v1/things");
   });
 
-  it("is what the routes say", () => {
+  it("is up to date with the route definitions", () => {
     execFileSync(process.execPath, [path.join(repositoryFolder(), "scripts/write-client.mjs"), "--check"]);
   });
 
-  it("imports no packages", () => {
+  it("imports only Node built-ins", () => {
     const loaded = new Set<string>();
     const outside = new Set<string>();
     const visit = (file: string) => {
       if (loaded.has(file)) return;
       loaded.add(file);
       assert.ok(existsSync(file), file);
-      // After a slash, the word is the end of a route's path.
+      // The lookbehind skips route paths that end in "/import".
       for (const [, target = ""] of readFileSync(file, "utf8").matchAll(
         /(?<!\/)(?:from|import)\s*\(?\s*"([^"]+)"/g,
       ))
@@ -263,8 +266,8 @@ describe("a client", () => {
   });
 });
 
-describe("lines", () => {
-  it("are found wherever the chunks end", async () => {
+describe("linesOf", () => {
+  it("splits lines correctly at any chunk boundary", async () => {
     const bytes = Buffer.from('{"a":"ü"}\n\n\n{"b":"€😀"}\nlast');
     for (let size = 1; size <= bytes.length; size++) {
       const pieces = Array.from({ length: Math.ceil(bytes.length / size) }, (_, n) =>

@@ -12,19 +12,19 @@ import { newNode } from "../../cluster/identity/cluster-fixture.ts";
 const ca = await createCa(newId(systemRandom), systemClock);
 const manager = await newNode(ca, "manager");
 
-/** Returns both ends of a new connection, after its handshake. */
+/** Returns both ends of a new connection once the TLS handshake completes. */
 async function connected(t: TestContext): Promise<readonly [client: TLSSocket, server: TLSSocket]> {
   const server = createServer(serverTls(manager)).listen(0, "127.0.0.1");
   t.after(() => server.close());
   await once(server, "listening");
-  const { port } = server.address() as AddressInfo; // it listens on a port
+  const { port } = server.address() as AddressInfo; // TCP listener
   const client = connectTls({ ...clientTls(manager, () => false), host: "127.0.0.1", port });
   t.after(() => client.destroy());
   const [[accepted]] = await Promise.all([once(server, "secureConnection"), once(client, "secureConnect")]);
   return [client, accepted];
 }
 
-test("a long answer arrives whole, also if the server closes before anybody reads", async (t) => {
+test("delivers a large response in full even if the server closes before it is read", async (t) => {
   for (const bytes of [20_000, 4_000_000]) {
     const [client, server] = await connected(t);
     const answer = Buffer.alloc(bytes, "answer");
@@ -34,7 +34,7 @@ test("a long answer arrives whole, also if the server closes before anybody read
   }
 });
 
-test("a connection closes when the server has closed it", { timeout: 60_000 }, async (t) => {
+test("closes the client socket when the server disconnects", { timeout: 60_000 }, async (t) => {
   const [client, server] = await connected(t);
   server.destroy();
   await once(client.resume(), "close");

@@ -8,20 +8,20 @@ interface BadRequest {
   readonly headers?: Readonly<Record<string, string>>;
   readonly status: number;
   readonly code: string;
-  /** May end with a message of Node's JSON parser, which differs between versions. */
+  /** The actual message may continue with a JSON parser error, which varies between Node versions. */
   readonly message: string;
 }
 
 const networkFields =
   "known are Name, Driver, Scope, EnableIPv4, EnableIPv6, Internal, Attachable, ConfigOnly, ConfigFrom, IPAM, Options, Labels";
 
-/** A request that is refused with INVALID_REQUEST and status 400. */
+/** Builds a case that expects HTTP 400 with INVALID_REQUEST. */
 function invalid(request: BadRequest["request"], message: string): BadRequest {
   return { request, status: 400, code: "INVALID_REQUEST", message: `invalid request: ${message}` };
 }
 
 const badRequests: readonly BadRequest[] = [
-  // Bodies.
+  // Invalid bodies.
   invalid(["POST", "/v1/networks", ""], "body: missing; expected a JSON object"),
   invalid(["POST", "/v1/networks", "{"], "body: expected JSON, "),
   invalid(["POST", "/v1/networks", Buffer.from([0x22, 0xff, 0x22])], "body: expected JSON, "),
@@ -101,14 +101,14 @@ const badRequests: readonly BadRequest[] = [
     ["POST", "/v1/plan", '{"Method":"GET","Path":"/v1/networks"}'],
     'Method: expected "POST" or "DELETE", not "GET"',
   ),
-  // Bodies for routes that accept none.
+  // A body sent to a route that doesn't take one.
   invalid(
     ["POST", "/v1/containers/db/stop", '{"Timeout":3}'],
     "body: POST /v1/containers/{container}/stop accepts no body",
   ),
   invalid(["GET", "/v1/networks", "{}"], "body: GET /v1/networks accepts no body"),
   invalid(["DELETE", "/v1/networks/web", "{}"], "body: DELETE /v1/networks/{network} accepts no body"),
-  // Queries.
+  // Invalid query strings.
   invalid(["GET", "/v1/version?x"], 'query: unknown parameter "x"; none are allowed'),
   invalid(["DELETE", "/v1/networks/web?all=1"], 'query: unknown parameter "all"; known are force'),
   invalid(["GET", "/v1/containers?al=1"], 'query: unknown parameter "al"; known are all, filters'),
@@ -188,10 +188,10 @@ const badRequests: readonly BadRequest[] = [
   },
 ];
 
-describe("a bad request", () => {
+describe("request validation", () => {
   for (const { request, headers, status, code, message } of badRequests) {
     const [method, target, body] = request;
-    it(`${method} ${target} ${String(body ?? "").slice(0, 80)} is refused and does not reach the service`, async () => {
+    it(`rejects ${method} ${target} ${String(body ?? "").slice(0, 80)} without calling the service`, async () => {
       const { service, calls } = fakeService();
       await withServer(service, async ({ socketPath, log }) => {
         const answer = await ask(socketPath, method, target, body, headers);
@@ -209,7 +209,7 @@ describe("a bad request", () => {
     });
   }
 
-  it("has the supported methods in the header Allow", async () => {
+  it("lists the supported methods in the Allow header", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const { headers } = await ask(socketPath, "PUT", "/v1/containers/db");
       assert.equal(headers.allow, "GET, DELETE");
@@ -218,7 +218,7 @@ describe("a bad request", () => {
     });
   });
 
-  it("has the errors by field in its details", async () => {
+  it("includes per-field errors in the error details", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const { text } = await ask(socketPath, "POST", "/v1/networks", '{"Name":1,"Driver":2}');
       assert.deepEqual(JSON.parse(text).details, {
@@ -238,13 +238,13 @@ describe("a bad request", () => {
     ["has an invalid Host header", "GET /v1/_ping HTTP/1.1\r\nHost: a b\r\n\r\n", 400, "INVALID_REQUEST"],
     ["has a path with a backslash", "GET /v1\\_ping HTTP/1.1\r\nHost: a\r\n\r\n", 400, "INVALID_REQUEST"],
     [
-      "has too large headers",
+      "has oversized headers",
       `GET /v1/_ping HTTP/1.1\r\nHost: a\r\nX: ${"x".repeat(20_000)}\r\n\r\n`,
       431,
       "HEADERS_TOO_LARGE",
     ],
   ] as const)
-    it(`that ${what} is refused in JSON`, async () => {
+    it(`returns a JSON error for a request that ${what}`, async () => {
       const { service, calls } = fakeService();
       await withServer(service, async ({ socketPath }) => {
         const socket = await connectTo(socketPath);
@@ -256,7 +256,7 @@ describe("a bad request", () => {
       });
     });
 
-  it("may lack a Host header", async () => {
+  it("accepts a request without a Host header", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const socket = await connectTo(socketPath);
       socket.write("GET /v1/_ping HTTP/1.0\r\n\r\n");

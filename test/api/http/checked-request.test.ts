@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { readJson } from "../../../src/api/http/checked-request.ts";
 import { defaultLimits } from "../../../src/api/http/http-options.ts";
 
-/** Reads a request whose whole body has arrived. */
+/** Parses a request whose body is already fully buffered. */
 function read(remoteAddress: string, bytes: number): Promise<unknown> {
   const socket = Object.defineProperty(new Socket(), "remoteAddress", { value: remoteAddress });
   const incoming = Object.assign(new IncomingMessage(socket), { complete: true });
@@ -19,7 +19,7 @@ function read(remoteAddress: string, bytes: number): Promise<unknown> {
   });
 }
 
-test("large bodies that end at once are parsed one in each round of the event loop, and addresses take turns", async () => {
+test("parses one large body per event loop iteration, round-robin across client addresses", async () => {
   const events: string[] = [];
   const countRound = () => {
     events.push("round");

@@ -9,8 +9,8 @@ import { allOf, ask, connectTo, sendUntilRefused, withServer } from "../http-fix
 
 const hundredMegabytes = 100 * 1024 * 1024;
 
-describe("a connection", () => {
-  it("gets an error and is closed if the request's headers are incomplete", async () => {
+describe("HTTP connection handling", () => {
+  it("returns 408 and closes the connection when the headers time out", async () => {
     const { service, calls } = fakeService();
     await withServer(
       service,
@@ -24,7 +24,7 @@ describe("a connection", () => {
     );
   });
 
-  it("gets an error and is closed if the request's body is incomplete, and the service is not called", async () => {
+  it("returns 408 without calling the service when the body times out", async () => {
     const { service, calls } = fakeService();
     await withServer(
       service,
@@ -40,7 +40,7 @@ describe("a connection", () => {
     );
   });
 
-  it("may close within the body, and the service is not called", async () => {
+  it("doesn't call the service if the client disconnects mid-body", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ socketPath, server }) => {
       const socket = await connectTo(socketPath);
@@ -56,7 +56,7 @@ describe("a connection", () => {
   });
 
   for (const [what, head, frame] of [
-    ["in one piece", `Content-Length: ${hundredMegabytes}`, (chunk: Buffer) => chunk],
+    ["with Content-Length", `Content-Length: ${hundredMegabytes}`, (chunk: Buffer) => chunk],
     [
       "in chunks",
       "Transfer-Encoding: chunked",
@@ -64,7 +64,7 @@ describe("a connection", () => {
         Buffer.concat([Buffer.from(`${chunk.length.toString(16)}\r\n`), chunk, Buffer.from("\r\n")]),
     ],
   ] as const)
-    it(`reads no more than the limit of a body of 100 MB ${what}, and answers with an error`, async () => {
+    it(`returns 413 and stops reading a 100 MB body sent ${what}`, async () => {
       const { service, calls } = fakeService();
       await withServer(service, async ({ socketPath }) => {
         const socket = await connectTo(socketPath);
@@ -82,7 +82,7 @@ describe("a connection", () => {
       });
     });
 
-  it("gets no 100 Continue for a body that would be refused", async () => {
+  it("doesn't send 100 Continue for an oversized body", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const socket = await connectTo(socketPath);
       socket.write(
@@ -93,7 +93,7 @@ describe("a connection", () => {
     });
   });
 
-  it("gets 100 Continue for a valid body", async () => {
+  it("sends 100 Continue for an acceptable body", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ socketPath }) => {
       const socket = await connectTo(socketPath);
@@ -110,7 +110,7 @@ describe("a connection", () => {
     });
   });
 
-  it("can be one of 500 at the same time", async () => {
+  it("serves 500 concurrent connections", async () => {
     let waiting = 0;
     let letGo = () => {};
     const all = new Promise<void>((resolve) => {
@@ -131,7 +131,7 @@ describe("a connection", () => {
     });
   });
 
-  it("beyond the limit gets an error, and is accepted again when another has closed", async () => {
+  it("returns 503 at the connection limit until a connection closes", async () => {
     await withServer(
       fakeService().service,
       async ({ socketPath, client, server }) => {
@@ -153,7 +153,7 @@ describe("a connection", () => {
     );
   });
 
-  it("stays open after an error, but closes if a refused body may still arrive", async () => {
+  it("keeps the connection alive after an error unless the request body is unread", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const socket = await connectTo(socketPath);
       const answer = allOf(socket);
@@ -168,7 +168,7 @@ describe("a connection", () => {
     });
   });
 
-  it("stays open for many requests", async () => {
+  it("reuses a keep-alive connection across requests", async () => {
     await withServer(fakeService().service, async ({ socketPath, server }) => {
       const client = new WeftClient({ socketPath, keepAlive: true });
       for (let n = 0; n < 20; n++) {
@@ -181,8 +181,8 @@ describe("a connection", () => {
   });
 });
 
-describe("a client that disconnects", () => {
-  it("does not stop a change", async () => {
+describe("client disconnects", () => {
+  it("completes a write after the client disconnects", async () => {
     let letGo = () => {};
     const gate = new Promise<void>((resolve) => {
       letGo = resolve;
@@ -205,8 +205,8 @@ describe("a client that disconnects", () => {
       const client = new WeftClient({ socketPath, signal: abort.signal });
       const answer = client.createNetwork({ Name: "web" });
       await begun;
-      abort.abort(new Error("no more patience"));
-      await assert.rejects(answer, { code: "ABORTED", message: "aborted: no more patience" });
+      abort.abort(new Error("gave up"));
+      await assert.rejects(answer, { code: "ABORTED", message: "aborted: gave up" });
       while (server.connections > 0) await turn();
       assert.equal(done, false);
       letGo();
@@ -218,7 +218,7 @@ describe("a client that disconnects", () => {
     });
   });
 
-  it("stops a request that only waits", async () => {
+  it("cancels a wait request when the client disconnects", async () => {
     const { service } = fakeService({
       waitContainer: (_reference, { signal }) =>
         new Promise((_resolve, reject) => signal.addEventListener("abort", () => reject(signal.reason))),
@@ -236,7 +236,7 @@ describe("a client that disconnects", () => {
   });
 });
 
-describe("an error of the service", () => {
+describe("service errors", () => {
   const kinds = [
     ["INVALID_NAME", 400],
     ["NETWORK_NOT_FOUND", 404],
@@ -247,7 +247,7 @@ describe("an error of the service", () => {
     ["LAUNCH", 500],
   ] as const;
   for (const [code, status] of kinds)
-    it(`${code} is answered with status ${status}`, async () => {
+    it(`maps ${code} to HTTP ${status}`, async () => {
       const thrown = new WeftError(code, "no such thing", {
         details: { name: "web" },
         cause: new Error("deep"),
@@ -268,7 +268,7 @@ describe("an error of the service", () => {
       });
     });
 
-  it("that is a defect is answered as INTERNAL and logged with its cause, but without the request's body", async () => {
+  it("returns INTERNAL for an unexpected exception and logs it without the request body", async () => {
     const { service } = fakeService({
       createContainer: () => Promise.reject(new TypeError("x is not a function")),
     });
@@ -282,7 +282,7 @@ describe("an error of the service", () => {
     });
   });
 
-  it("with a value that JSON cannot represent is answered too", async () => {
+  it("serializes bigints as strings in responses and error details", async () => {
     const { service } = fakeService({
       drift: async () => [{ Drift: "changed", Object: "x", UsedBy: [], Expected: 2n ** 70n }],
       removeNetwork: async () => {

@@ -5,8 +5,8 @@ import { hostApplication, type PlanRequest } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { fakeService } from "../fake-service.ts";
 
-describe("a request in memory", () => {
-  it("is checked and answered like a request on the socket", async () => {
+describe("in-process dispatch", () => {
+  it("validates and handles a request the same way as over the socket", async () => {
     const { service, calls } = fakeService();
     assert.deepEqual(
       await hostApplication.dispatch(service, {
@@ -36,7 +36,7 @@ describe("a request in memory", () => {
     assert.equal(calls[1]?.[1], "a/b");
   });
 
-  it("is refused with the same message", async () => {
+  it("returns the same validation errors as the socket API", async () => {
     const { service, calls } = fakeService();
     assert.deepEqual(
       await hostApplication.dispatch(service, { Method: "POST", Path: "/v1/networks", Body: { Name: 7 } }),
@@ -52,7 +52,7 @@ describe("a request in memory", () => {
     assert.deepEqual(calls, []);
   });
 
-  it("is answered with the service's error", async () => {
+  it("returns the error thrown by the service", async () => {
     const { service } = fakeService({
       removeNetwork: () => Promise.reject(new WeftError("NETWORK_NOT_FOUND", "network web not found")),
     });
@@ -65,7 +65,7 @@ describe("a request in memory", () => {
     );
   });
 
-  it("can only change networks and sandboxes", async () => {
+  it("allows dry runs only for network and container changes", async () => {
     const planned: string[] = [];
     for (const { operation, method, path } of routes) {
       if (method === "GET") continue;
@@ -122,7 +122,7 @@ describe("a request in memory", () => {
     ],
   ];
   for (const [request, status, message] of refused)
-    it(`${request.Method} ${request.Path} is refused`, async () => {
+    it(`rejects ${request.Method} ${request.Path}`, async () => {
       const { service, calls } = fakeService();
       const { Status, Response } = await hostApplication.dispatch(service, request);
       assert.deepEqual([Status, (Response as { message: string }).message], [status, message]); // an ErrorBody

@@ -1,4 +1,4 @@
-// A daemon that gets its listening socket as descriptor 3, as systemd passes it. Ends when its standard input ends.
+// Test server that inherits its listener as fd 3, like systemd socket activation. Exits on stdin EOF.
 import { serveHttp } from "../../../src/api/index.ts";
 import { fakeService } from "../fake-service.ts";
 import { logTo } from "../http-fixture.ts";

@@ -19,10 +19,10 @@ interface Operation {
 type PathItem = Readonly<Record<string, Operation>> & { readonly parameters?: readonly Parameter[] };
 
 const document = openApi();
-const paths = document.paths as Readonly<Record<string, PathItem>>; // openApiDocument creates this form
+const paths = document.paths as Readonly<Record<string, PathItem>>; // shape built by openApiDocument
 
 describe("the OpenAPI description", () => {
-  it("contains every route once", () => {
+  it("lists every route exactly once", () => {
     const described = Object.entries(paths).flatMap(([path, { parameters: _, ...operations }]) =>
       Object.entries(operations).map(
         ([method, { operationId }]) => `${method.toUpperCase()} ${path} ${operationId}`,
@@ -43,7 +43,7 @@ describe("the OpenAPI description", () => {
     for (const name of Object.keys(schemas)) assert.ok(references.has(`#/components/schemas/${name}`), name);
   });
 
-  it("has the parameters of all paths and queries", () => {
+  it("documents every path and query parameter", () => {
     for (const { method, path, query } of routes) {
       const item = paths[path];
       const operation = item?.[method.toLowerCase()];
@@ -54,7 +54,7 @@ describe("the OpenAPI description", () => {
     }
   });
 
-  it("refuses unknown fields in requests only, and requires defaults in answers only", () => {
+  it("forbids unknown fields only in requests, and marks defaulted fields required only in responses", () => {
     const { schemas } = document.components as {
       schemas: Readonly<Record<string, { required?: string[]; additionalProperties?: boolean }>>;
     };
@@ -75,7 +75,7 @@ describe("the OpenAPI description", () => {
     ]);
   });
 
-  it("is served", async () => {
+  it("is served at /v1/openapi.json", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const { status, text } = await ask(socketPath, "GET", "/v1/openapi.json");
       assert.equal(status, 200);

@@ -637,7 +637,7 @@ const cases: readonly Case[] = [
   },
 ];
 
-describe("the routes", () => {
+describe("API routes", () => {
   for (const { operation, ask, call, answer } of cases)
     it(`${operation} calls ${call === undefined ? "nothing" : JSON.stringify(call)}`, async () => {
       const { service, calls } = fakeService();
@@ -652,13 +652,13 @@ describe("the routes", () => {
       });
     });
 
-  it("are all tested above", () => {
+  it("has a test case for every route", () => {
     const tried = new Set(cases.map(({ operation }) => operation));
     const others = routes.map(({ operation }) => operation).filter((operation) => !tried.has(operation));
     assert.deepEqual(others, []);
   });
 
-  it("report outcomes and durations, except for lists, streams, waits and answers at once", async () => {
+  it("records outcome and duration metrics, except for lists, streams, waits and trivial reads", async () => {
     const { service } = fakeService({
       removeNetwork: () => Promise.reject(new WeftError("NETWORK_NOT_FOUND", "network web not found")),
       repair: () => Promise.reject(new TypeError("x is not a function")),
@@ -682,7 +682,7 @@ describe("the routes", () => {
     ]);
   });
 
-  it("keep join tokens out of the log", async () => {
+  it("doesn't log join tokens", async () => {
     const logs: LogLine[][] = [];
     await withServer(fakeService().service, async ({ client, log }) => {
       logs.push(log);
@@ -694,17 +694,17 @@ describe("the routes", () => {
     assert.ok(!JSON.stringify(logs).includes(sampleToken));
   });
 
-  it("accept boolean parameters in every spelling", async () => {
+  it("accepts all supported forms of a boolean query parameter", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ socketPath }) => {
       for (const word of ["verbose", "verbose=", "verbose=1", "verbose=true", "verbose=0", "verbose=false"])
         assert.equal((await ask(socketPath, "GET", `/v1/networks/web?${word}`)).status, 200);
     });
-    const verbose = calls.map(([, , options]) => (options as { verbose: boolean }).verbose); // network's second
+    const verbose = calls.map(([, , options]) => (options as { verbose: boolean }).verbose); // network() options
     assert.deepEqual(verbose, [true, true, true, true, false, false]);
   });
 
-  it("accept `tail=all`", async () => {
+  it("accepts `tail=all`", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ socketPath }) => {
       await ask(socketPath, "GET", "/v1/containers/db/logs?tail=all");
@@ -712,7 +712,7 @@ describe("the routes", () => {
     });
   });
 
-  it("answer with the right status and content type", async () => {
+  it("responds with the correct status and content type", async () => {
     const { service } = fakeService();
     await withServer(service, async ({ socketPath }) => {
       const body = JSON.stringify(NetworkConnect.parse({ Container: "db" }));

@@ -18,7 +18,7 @@ function serve(socketPath: string, options: Partial<HttpOptions> = {}) {
   return serveHttp(fakeService().service, { listen: { socketPath }, log: logTo([]), ...options });
 }
 
-describe("the daemon's socket", () => {
+describe("API socket", () => {
   for (const [what, groups, options, mode, gid] of [
     ["owned by root and the group weft", "root:x:0:\nweft:x:4711:alice\n", {}, 0o660, 4711],
     ["owned by root's group if there is no group weft", "root:x:0:\nwefty:x:1:\n", {}, 0o660, 0],
@@ -47,11 +47,11 @@ describe("the daemon's socket", () => {
         assert.deepEqual(readdirSync(folder), groups === undefined ? [] : ["group"]);
       }));
 
-  it("replaces the socket of a dead daemon", () =>
+  it("replaces a stale socket left by a crashed daemon", () =>
     withFolder(async (folder) => {
       const socketPath = path.join(folder, "s");
       await leaveDeadSocket(socketPath);
-      await leaveDeadSocket(`${socketPath}.new`); // a daemon that died before it renamed its socket
+      await leaveDeadSocket(`${socketPath}.new`); // crashed before renaming its socket
       const server = await serve(socketPath);
       await new WeftClient({ socketPath }).ping();
       await server.close(0);
@@ -81,7 +81,7 @@ describe("the daemon's socket", () => {
       assert.equal(readFileSync(socketPath, "utf8"), "precious");
     }));
 
-  it("is not removed if another daemon has replaced it", () =>
+  it("leaves the socket file on shutdown if another daemon has replaced it", () =>
     withFolder(async (folder) => {
       const socketPath = path.join(folder, "s");
       const first = await serve(socketPath);
@@ -92,7 +92,7 @@ describe("the daemon's socket", () => {
       await second.close(0);
     }));
 
-  it("has a path that fits into sun_path", () =>
+  it("rejects a path too long for sun_path", () =>
     withFolder(async (folder) => {
       const longest = path.join(folder, "s".repeat(103 - folder.length - 1));
       await (await serve(longest)).close(0);
@@ -102,7 +102,7 @@ describe("the daemon's socket", () => {
       });
     }));
 
-  it("needs an existing directory", () =>
+  it("fails if the socket's directory doesn't exist", () =>
     withFolder(async (folder) => {
       const socketPath = path.join(folder, "none", "s");
       await assert.rejects(serve(socketPath), {
@@ -111,18 +111,18 @@ describe("the daemon's socket", () => {
       });
     }));
 
-  it("can be a socket that already listens", () =>
+  it("serves on an inherited listening socket", () =>
     withFolder(async (folder) => {
       const socketPath = path.join(folder, "s");
       const listener = net.createServer().listen(socketPath);
       await once(listener, "listening");
-      const { fd } = (listener as unknown as { _handle: { fd: number } })._handle; // Node offers no other way to find out
+      const { fd } = (listener as unknown as { _handle: { fd: number } })._handle; // Node has no public API for the fd
       const program = fileURLToPath(new URL("fd-server.js", import.meta.url));
       const child = spawn(process.execPath, [program], { stdio: ["pipe", "pipe", "inherit", fd] });
       try {
         assert.ok(child.stdout !== null && child.stdin !== null);
         await once(child.stdout, "data");
-        renameSync(socketPath, `${socketPath}.given`); // closing also removes the temporary path
+        renameSync(socketPath, `${socketPath}.given`); // close() unlinks the original path
         listener.close();
         await new WeftClient({ socketPath: `${socketPath}.given` }).ping();
         child.stdin.end();
@@ -135,8 +135,8 @@ describe("the daemon's socket", () => {
     }));
 });
 
-describe("a closing daemon", () => {
-  it("finishes running requests, cuts streams and accepts no new requests", async () => {
+describe("graceful shutdown", () => {
+  it("finishes in-flight requests, aborts streams and stops accepting connections", async () => {
     let letGo = () => {};
     const gate = new Promise<void>((resolve) => {
       letGo = resolve;
@@ -184,7 +184,7 @@ describe("a closing daemon", () => {
     });
   });
 
-  it("does not wait for connections without a request", async () => {
+  it("doesn't wait for connections that haven't sent a complete request", async () => {
     const hour = 3_600_000;
     await withServer(
       fakeService().service,
@@ -211,7 +211,7 @@ describe("a closing daemon", () => {
     });
   });
 
-  it("answers requests that were given up after the grace period", async () => {
+  it("sends an error response for requests aborted at the end of the grace period", async () => {
     const closing = new AbortController();
     let begun = false;
     const stopContainer = () => {
@@ -233,8 +233,8 @@ describe("a closing daemon", () => {
   });
 });
 
-describe("the port for metrics", () => {
-  it("serves only metrics, at 127.0.0.1", async () => {
+describe("metrics port", () => {
+  it("serves only /metrics on 127.0.0.1", async () => {
     const { service, calls } = fakeService();
     await withServer(
       service,
@@ -249,7 +249,7 @@ describe("the port for metrics", () => {
     );
   });
 
-  it("answers with the error if there are no metrics", async () => {
+  it("returns and logs the error when collecting metrics fails", async () => {
     const { service } = fakeService({ metrics: () => Promise.reject(new WeftError("STORE", "disk gone")) });
     const log: LogLine[] = [];
     await withServer(
@@ -266,12 +266,12 @@ describe("the port for metrics", () => {
     );
   });
 
-  it("keeps the daemon from starting if it is in use", () =>
+  it("fails to start if the metrics port is in use", () =>
     withFolder(async (folder) => {
       const socketPath = path.join(folder, "s");
       const taken = net.createServer().listen(0, "127.0.0.1");
       await once(taken, "listening");
-      const { port } = taken.address() as net.AddressInfo; // it listens on TCP
+      const { port } = taken.address() as net.AddressInfo; // TCP listener
       await assert.rejects(serve(socketPath, { metricsPort: port }), { code: "EADDRINUSE" });
       assert.equal(existsSync(socketPath), false);
       taken.close();
@@ -280,13 +280,13 @@ describe("the port for metrics", () => {
 
 async function get(port: number | undefined, target: string, method = "GET"): Promise<[number, string]> {
   const request = http.request({ host: "127.0.0.1", port, path: target, method, agent: false }).end();
-  const [answer] = (await once(request, "response")) as [http.IncomingMessage]; // the type of `once` does not know these events
+  const [answer] = (await once(request, "response")) as [http.IncomingMessage]; // `once` returns untyped arguments
   let text = "";
   for await (const chunk of answer) text += chunk;
   return [answer.statusCode ?? 0, text];
 }
 
-/** Leaves a socket file on which nobody listens, like a daemon that was killed. */
+/** Creates a socket file with no listener, as a killed daemon would leave behind. */
 async function leaveDeadSocket(socketPath: string): Promise<void> {
   const server = net.createServer().listen(`${socketPath}.before`);
   await once(server, "listening");

@@ -8,8 +8,8 @@ import { WeftError } from "../../../src/core/index.ts";
 import { everythingOf, fakeService, sampleEvent, sampleNetwork } from "../fake-service.ts";
 import { ask, logTo, withServer } from "../http-fixture.ts";
 
-describe("a long list", () => {
-  it("is sent completely, no faster than the client reads", async () => {
+describe("list responses", () => {
+  it("streams a long list in full, with backpressure", async () => {
     const total = 20_000;
     let read = 0;
     const networks = Array.from({ length: total }, (_, n) =>
@@ -29,7 +29,7 @@ describe("a long list", () => {
     });
   });
 
-  it("is not sent on when the client disconnects", async () => {
+  it("stops serializing the list when the client disconnects", async () => {
     const total = 20_000;
     let read = 0;
     const networks = Array.from({ length: total }, () => counted(sampleNetwork, () => read++));
@@ -47,14 +47,14 @@ describe("a long list", () => {
     });
   });
 
-  it("can be empty", async () => {
+  it("handles an empty list", async () => {
     const { service } = fakeService({ networks: () => [] });
     await withServer(service, async ({ client }) => assert.deepEqual(await client.networks(), []));
   });
 });
 
-describe("a stream of events", () => {
-  it("continues without gaps or repeated events, also with a new daemon", async () => {
+describe("event stream", () => {
+  it("resumes across a daemon restart without gaps or duplicates", async () => {
     const journal = new EventJournal();
     const { service } = fakeService({ events: (query) => journal.events(query) });
     const seen: string[] = [];
@@ -66,7 +66,7 @@ describe("a stream of events", () => {
       const lost = assert.rejects(reading, { code: "RESPONSE_LOST" });
       while (seen.length < 3) await turn();
       journal.append();
-      await server.close(0); // the reader may or may not have the fourth event by now
+      await server.close(0); // the reader may or may not have received event 4
       await lost;
       journal.append();
 
@@ -86,7 +86,7 @@ describe("a stream of events", () => {
     });
   });
 
-  it("contains empty lines while there are no events, which the client skips", async () => {
+  it("sends blank keep-alive lines while idle, which the client skips", async () => {
     const journal = new EventJournal();
     const { service } = fakeService({ events: (query) => journal.events(query) });
     await withServer(
@@ -125,8 +125,8 @@ describe("a stream of events", () => {
   });
 });
 
-describe("a stream", () => {
-  it("that fails at once is answered with an error status", async () => {
+describe("streaming responses", () => {
+  it("returns an error status if the stream fails before its first item", async () => {
     const { service } = fakeService({
       // biome-ignore lint/correctness/useYield: it throws before its first item
       async *logs() {
@@ -140,7 +140,7 @@ describe("a stream", () => {
     });
   });
 
-  it("that fails later is cut, so that the client does not take it for complete", async () => {
+  it("aborts the connection on a mid-stream error so the client detects truncation", async () => {
     const failure = new WeftError("STORE", "disk gone");
     const { service } = fakeService({
       async *backup() {
@@ -164,7 +164,7 @@ describe("a stream", () => {
     });
   });
 
-  it("without events soon sends the answer's headers", async () => {
+  it("sends response headers even if the stream has no data yet", async () => {
     const { service } = fakeService({ logs: (_reference, { signal }) => silence(signal) });
     await withServer(
       service,
@@ -177,7 +177,7 @@ describe("a stream", () => {
     );
   });
 
-  it("of bytes is sent no faster than the client reads", async () => {
+  it("applies backpressure to byte streams", async () => {
     let given = 0;
     const { service } = fakeService({
       async *logs() {
@@ -187,7 +187,7 @@ describe("a stream", () => {
     await withServer(service, async ({ socketPath }) => {
       const answer = await headOf(socketPath, "/v1/containers/db/logs");
       for (let n = 0; n < 100; n++) await turn();
-      assert.ok(given < 100, `${given} of 300 pieces were read ahead`);
+      assert.ok(given < 100, `${given} of 300 chunks were read ahead`);
       let length = 0;
       for await (const chunk of answer) length += chunk.length;
       assert.equal(length, 300 * 65_536);
@@ -195,7 +195,7 @@ describe("a stream", () => {
   });
 });
 
-/** An answer whose body nobody reads yet. */
+/** Sends a GET and returns the response without reading its body. */
 function headOf(socketPath: string, path: string): Promise<http.IncomingMessage> {
   return new Promise((resolve, reject) => {
     const request = http.get({ socketPath, path, agent: false }, resolve);
@@ -203,7 +203,7 @@ function headOf(socketPath: string, path: string): Promise<http.IncomingMessage>
   });
 }
 
-/** Returns `network` with a hook that records when it is converted to JSON. */
+/** Returns a copy of `network` that calls `told` whenever it is serialized. */
 function counted(network: Network, told: () => void): Network {
   const toJSON = () => {
     told();
@@ -216,7 +216,7 @@ async function* silence(signal: AbortSignal): AsyncGenerator<Uint8Array> {
   await new Promise((resolve) => signal.addEventListener("abort", resolve));
 }
 
-/** Events with numbers as ids that are kept forever, as in a daemon's store. */
+/** An in-memory stand-in for the daemon's event log, with sequential IDs and no expiry. */
 class EventJournal {
   readonly #events: Event[] = [];
   readonly #sleepers = new Set<() => void>();

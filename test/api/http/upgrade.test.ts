@@ -12,7 +12,7 @@ const echo = fakeService({
   taskStream: async () => ({ peer: "task wéb\r\n", take: (connection) => void connection.pipe(connection) }),
 }).service;
 
-test("an upgraded connection gets what has followed the request, and ends with the server", () =>
+test("passes early data to the upgraded connection and closes it on server shutdown", () =>
   withServer(echo, async ({ socketPath, server }) => {
     const socket = await connectTo(socketPath);
     let heard = "";
@@ -20,12 +20,12 @@ test("an upgraded connection gets what has followed the request, and ends with t
       heard += chunk;
     });
     socket.write(`${head}early`);
-    await until("the echo has come", () => heard.endsWith("\r\n\r\nearly"));
+    await until("the echo is received", () => heard.endsWith("\r\n\r\nearly"));
     assert.match(heard, /^HTTP\/1.1 101 .*Upgrade: weft-channel\r\nweft-peer: task%20w%C3%A9b%0D%0A\r\n/s);
     await Promise.all([server.close(600_000), once(socket, "close")]);
   }));
 
-test("a refusal is an ordinary error, and closes the connection", () => {
+test("returns a normal HTTP error and closes the connection when an upgrade is rejected", () => {
   const { service } = fakeService({
     taskStream: () => Promise.reject(new WeftError("TASK_NOT_RUNNING", "no")),
   });
@@ -37,7 +37,7 @@ test("a refusal is an ordinary error, and closes the connection", () => {
   });
 });
 
-test("a client that goes while the daemon waits for a node ends the wait, and its connection is closed", async () => {
+test("aborts a pending upgrade and closes the socket when the client disconnects", async () => {
   let taken: Duplex | undefined;
   const take = (connection: Duplex) => {
     taken = connection;
@@ -48,13 +48,13 @@ test("a client that goes while the daemon waits for a node ends the wait, and it
   await withServer(service, async ({ socketPath }) => {
     const socket = await connectTo(socketPath);
     socket.write(head);
-    await until("the daemon waits", () => calls.length > 0);
+    await until("the upgrade is pending", () => calls.length > 0);
     socket.destroy();
-    await until("the connection is handed over", () => taken?.destroyed === true);
+    await until("the handler receives the closed connection", () => taken?.destroyed === true);
   });
 });
 
-test("only the right header upgrades, and other routes ignore it unless they have a body", () =>
+test("requires the exact upgrade headers, and ignores Upgrade on other routes unless there is a body", () =>
   withServer(echo, async ({ socketPath }) => {
     const h2c = { Connection: "Upgrade", Upgrade: "h2c" };
     for (const headers of [{}, h2c, { Upgrade: "weft-channel" }])
@@ -67,7 +67,7 @@ test("only the right header upgrades, and other routes ignore it unless they hav
     assert.deepEqual([status, /cannot have the header Upgrade/.test(text)], [400, true]);
   }));
 
-test("an upgrade behind a request that has no answer yet costs the connection", () => {
+test("closes the connection if an upgrade is pipelined behind a pending request", () => {
   const { service, calls } = fakeService({ doctor: () => new Promise(() => {}) });
   return withServer(service, async ({ socketPath }) => {
     const socket = await connectTo(socketPath);

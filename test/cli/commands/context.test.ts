@@ -5,7 +5,7 @@ import { type Use, weftAt } from "../cli-fixture.ts";
 
 type Run = (line: string, env?: Use["env"]) => ReturnType<typeof weftAt>;
 
-/** Runs `work` for a user with the contexts east, which is the current one, and west. `context` runs `weft context LINE`. */
+/** Runs `work` with contexts east (current) and west. `context` runs a `weft context` subcommand. */
 function withContexts(work: (context: Run) => Promise<void>): Promise<void> {
   return withFolder(async (HOME) => {
     const context: Run = (line, env) =>
@@ -16,20 +16,20 @@ function withContexts(work: (context: Run) => Promise<void>): Promise<void> {
   });
 }
 
-test("the current context stays when another one is removed, and inspect prints it", () =>
+test("keeps the current context when another context is removed", () =>
   withContexts(async (context) => {
     assert.equal((await context("rm west")).stdout, "west\n");
     assert.equal((await context("inspect --format {{.Host}}")).stdout, "ssh://east\n");
   }));
 
-test("the context that WEFT_CONTEXT names is in use too", () =>
+test("context rm treats the context selected by WEFT_CONTEXT as in use", () =>
   withContexts(async (context) => {
     const env = { WEFT_CONTEXT: "west" };
     assert.match((await context("rm west", env)).stderr, /"west" is in use/);
     assert.match((await context("rm east", env)).stderr, /"east" is in use/);
   }));
 
-test("use warns of a variable only if that selects another daemon", () =>
+test("context use warns only if an environment variable selects a different daemon", () =>
   withContexts(async (context) => {
     for (const [name, env, warned] of [
       ["west", { WEFT_SOCKET: "/s" }, "WEFT_SOCKET"],
@@ -40,7 +40,7 @@ test("use warns of a variable only if that selects another daemon", () =>
       assert.equal(/WEFT_\w+/.exec((await context(`use ${name}`, env)).stderr)?.[0], warned);
   }));
 
-test("create says how a name begins, and does not take an empty path for the current folder", () =>
+test("context create rejects an invalid name and an empty socket path", () =>
   withContexts(async (context) => {
     assert.match((await context("create _a --host ssh://a")).stderr, /begin with a letter or a digit/);
     assert.match((await context("create a --host unix://")).stderr, /it needs the path of a socket/);

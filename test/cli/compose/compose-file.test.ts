@@ -1,4 +1,4 @@
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: Compose files write variables in this way
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: Compose interpolation syntax
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,9 +13,9 @@ const environment = (text = "") => ({
   stdin: Readable.from([text]),
 });
 const read = (text: string) => readComposeFiles("app", { composeFile: ["-"] }, environment(text));
-/** A file whose fourth line is `line`. */
+/** Returns a minimal Compose file with `line` as line 4. */
 const withLine = (line: string) => `services:\n  web:\n    image: box\n    ${line}\n`;
-/** Returns a part of what the daemon gets. */
+/** Returns the field at a dotted path after a JSON round trip, as the daemon would see it. */
 const sent = (value: unknown, path: string): unknown =>
   path.split(".").reduce((part, key) => part?.[key], JSON.parse(JSON.stringify(value)));
 
@@ -141,17 +141,17 @@ const remarks = {
 } as const;
 for (const level of ["warnings", "errors"] as const)
   for (const [line, start] of remarks[level])
-    test(`${JSON.stringify(line)} is among the ${level}`, async () => {
+    test(`reports ${JSON.stringify(line)} under ${level}`, async () => {
       const result = await read(withLine(line));
       const all = [...result.errors, ...result.warnings];
       assert.ok(all.length === 1 && result[level][0]?.startsWith(`stdin:${start}`), all.join("\n"));
     });
 
-test("an empty file is refused, so that --prune removes nothing by mistake", async () => {
+test("rejects an empty Compose file so that --prune can't remove everything by accident", async () => {
   assert.deepEqual((await read("")).errors, ["stdin:1: the file: it has no services"]);
 });
 
-test("only the stack's own networks are created", async () => {
+test("doesn't create networks marked external", async () => {
   const own =
     "{ internal: true, driver_opts: { encrypted: '' }, ipam: { config: [{ subnet: 10.9.0.0/24 }] } }";
   const { spec } = await read(
@@ -167,7 +167,7 @@ test("only the stack's own networks are created", async () => {
   ]);
 });
 
-test("an env_file is beside the Compose file, and environment replaces its values", async (t) => {
+test("resolves env_file relative to the Compose file, and lets environment override it", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "weft-compose-"));
   t.after(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, "web.env"), "# comment\nA=file\n\nB=file\n");

@@ -6,7 +6,7 @@ import { readComposeFiles, readPolicyFiles } from "../../../src/cli/compose/inde
 const read = (text: string) => readPolicyFiles([{ name: "p.yaml", text }]);
 const head = "name: db\nnetwork: app\nselect: {}\n";
 
-test("a file has policies as documents or as a list, and its values stay as they are written", () => {
+test("reads policies from YAML documents or lists, keeping values verbatim", () => {
   const { policies, errors } = read(
     `${head}ingress: []\n---\n- { name: 1, network: a, select: { labels: { v: 1.10, $x: $y } }, egress: [{ ports: [80, 53/udp] }] }\n---\n`,
   );
@@ -22,7 +22,7 @@ test("a file has policies as documents or as a list, and its values stay as they
   ]);
 });
 
-/** Each text follows {@link head}, so it begins on line 4. */
+/** Each snippet is appended to {@link head}, so it starts on line 4. */
 const mistakes: readonly (readonly [text: string, ...errors: RegExp[]])[] = [
   ["", /:1: .*neither ingress nor egress/],
   ["ingress:", /:4: ingress: it is empty: it should be a list.*write \[\] for no rule/],
@@ -73,7 +73,7 @@ const mistakes: readonly (readonly [text: string, ...errors: RegExp[]])[] = [
   ["ingress: []\ningress: []", /:5: invalid YAML: .*unique/],
 ];
 
-test("each mistake of a file is named with its line", () => {
+test("reports every policy file error with its line number", () => {
   for (const [text, ...patterns] of mistakes) {
     const { errors } = read(head + text);
     assert.equal(errors.length, patterns.length, `${text}\n${errors.join("\n")}`);
@@ -95,7 +95,7 @@ const stack = (text: string) =>
     },
   );
 
-test("a stack's policies use the names of its file", async () => {
+test("prefixes stack-local names in policies with the stack name", async () => {
   const { spec, errors, places } = await stack(`x-weft-policies:
   - name: db
     network: back
@@ -118,7 +118,7 @@ test("a stack's policies use the names of its file", async () => {
   assert.equal(places.get("policy shop_db: tests.0"), "stdin:9");
 });
 
-test("a misspelt key of weft is not taken for the user's own", async () => {
+test("rejects a misspelled x-weft-* key instead of ignoring it as an extension", async () => {
   assert.match(
     (await stack("x-weft-policy: []")).errors.join(),
     /^stdin:3: x-weft-policy: weft does not support this key/,

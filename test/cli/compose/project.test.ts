@@ -1,4 +1,4 @@
-// biome-ignore-all lint/suspicious/noTemplateCurlyInString: Compose files write variables in this way
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: Compose interpolation syntax
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,7 +9,7 @@ import { StackSpec } from "../../../src/api/index.ts";
 import { parseDotenv } from "../../../src/cli/compose/dotenv.ts";
 import { type ProjectOptions, readComposeFiles } from "../../../src/cli/compose/index.ts";
 
-/** Reads files in a folder, whose path the result has as `/srv`. The files that end in .yml are the stack's, in their order. */
+/** Writes `files` to a temp directory (shown as `/srv`) and loads the .yml ones, in order, as a stack. */
 async function read(files: Readonly<Record<string, string>>, options: ProjectOptions = {}) {
   const folder = mkdtempSync(join(tmpdir(), "weft-compose-"));
   try {
@@ -34,7 +34,7 @@ async function read(files: Readonly<Record<string, string>>, options: ProjectOpt
       assert.deepEqual(
         [again.errors, StackSpec.parse(again.spec)],
         [[], whole],
-        `its configuration means the same:\n${text()}`,
+        `the rendered config should round-trip:\n${text()}`,
       );
     }
     const data = JSON.parse(
@@ -47,7 +47,7 @@ async function read(files: Readonly<Record<string, string>>, options: ProjectOpt
   }
 }
 
-/** A file whose fourth line is `line`. */
+/** Returns a minimal Compose file with `line` as line 4. */
 const web = (line: string) => `services:\n  web:\n    image: box\n    ${line}\n`;
 const command = "Services.0.Container.Command";
 const mount = `${command}.Mounts.0`;
@@ -164,13 +164,13 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
   ["configs: [{ source: a, mode: 755 }]\nconfigs: { a: { content: b } }", "Services.0.Configs.0.Mode", 0o755],
 ];
 
-test("privileged: true takes effect with one warning", async () => {
+test("applies privileged: true and warns once", async () => {
   const { at, remarks } = await read({ "a.yml": web("privileged: true") });
   assert.equal(at(`${command}.Privileged`), true);
   assert.match(remarks, /^.*privileged.*root access to its nodes.*$/);
 });
 
-test("the keys of real files have their effect, without a warning", async () => {
+test("applies common Compose keys without warnings", async () => {
   for (const [line, field, value] of keys) {
     const { at, remarks } = await read({ "a.yml": web(line), data: "hush", spaced: "A = 'b' # c" });
     assert.deepEqual([remarks, at(field)], ["", value], line);
@@ -212,7 +212,7 @@ const remarked: readonly (readonly [line: string, remark: RegExp, isAccepted?: t
   ["env_file: quoted", /the value of A keeps its quotes/, true],
 ];
 
-test("what weft cannot do is named with its line and its reason", async () => {
+test("reports unsupported settings with a line number and reason", async () => {
   for (const [line, remark, isAccepted = false] of remarked) {
     const { at, remarks } = await read({ "a.yml": web(line), quoted: 'A="b"' });
     assert.match(remarks, remark);
@@ -277,7 +277,7 @@ const merges: readonly (readonly [first: string, later: string, field: string, v
   ["deploy: { replicas: 2, labels: [a=1] }", "deploy: { labels: [a=2] }", "Services.0.Labels", { a: "2" }],
 ];
 
-test("a later file changes an earlier one, as a service changes the one that it extends", async () => {
+test("applies the same merge rules to override files and extends", async () => {
   for (const [first, later, field, value] of merges)
     for (const files of [
       { "a.yml": web(first), "other/b.yml": web(later) },
@@ -288,7 +288,7 @@ test("a later file changes an earlier one, as a service changes the one that it 
     }
 });
 
-test("a later file replaces a secret's or a config's place and a network's subnet, and resets what extends does not bring", async () => {
+test("an override file replaces secrets, configs and subnets, and !reset works alongside extends", async () => {
   const top = "secrets: { s: { file: data }, t: { file: data } }\nconfigs: { s: { file: data } }\n";
   const network = (subnet: string) =>
     `networks: { default: { ipam: { config: [{ subnet: ${subnet} }] } } }\n`;
@@ -311,7 +311,7 @@ test("a later file replaces a secret's or a config's place and a network's subne
   );
 });
 
-test("an inherited value keeps its own folder and its own line", async () => {
+test("resolves paths and error locations against the file that a value is inherited from", async () => {
   const files = (line: string) => ({
     "a.yml": "services:\n  web:\n    extends: { file: lib/b.yaml, service: middle }\n",
     "lib/b.yaml": `${web(line)}  middle:\n    extends: web\n`,
@@ -321,7 +321,7 @@ test("an inherited value keeps its own folder and its own line", async () => {
   assert.match((await read(files("tty: perhaps"))).remarks, /^lib\/b.yaml:4: services.web.tty: /);
 });
 
-test("variables come from the shell, then from --env-file or .env, and choose profiles too", async () => {
+test("resolves variables, including COMPOSE_PROFILES, from the shell and then --env-file or .env", async () => {
   const files = {
     "a.yml": `${web("user: $A $SHELL_VALUE\n    environment: [A]")}  debug: { image: box, profiles: [tools, debug] }\n`,
     ".env": "A=usual\nSHELL_VALUE=file",
@@ -339,7 +339,7 @@ test("variables come from the shell, then from --env-file or .env, and choose pr
   assert.equal(await outcome({ profile: ["*"] }), "usual shell 2");
 });
 
-test("a file with variables has the syntax that Compose gives it", () => {
+test("parses .env files the same way as Compose", () => {
   const text =
     '\uFEFF# note\r\n\n  # note\nA=a b # note\nexport B = \'x\n$A\' # note\nC="$A\\n\\"\\$A"\nD=a#b\nE=\nF\nG=${OUTER}${H:-h}\nI= # note\n';
   assert.deepEqual(parseDotenv(text, ".env", { OUTER: "o" }), {
@@ -364,7 +364,7 @@ test("a file with variables has the syntax that Compose gives it", () => {
     );
 });
 
-test("hundreds of aliases are fine, but not billions", async () => {
+test("allows hundreds of YAML aliases but rejects a billion laughs attack", async () => {
   const services = Array.from({ length: 300 }, (_, at) => `  s${at}: { image: box, environment: *e }\n`).join(
     "",
   );

@@ -14,12 +14,12 @@ for (const line of [
   "service create --name web --mount type=bind,source=site,target=/site nginx",
   "sandbox create --netns site",
 ])
-  test(`weft ${line} is refused for a daemon on another host`, async () => {
+  test(`rejects weft ${line} when the daemon is remote`, async () => {
     const { stderr } = await weftAt("ssh://east", line.split(" "), { env: { PATH: "/nowhere" } });
     assert.match(stderr, /^weft: .*site is on this machine, but the daemon is on another host.*\n$/);
   });
 
-test("an absolute path gets a warning only if it is in the user's folder", () => {
+test("warns about an absolute path only if it is under the user's directory", () => {
   const levels = ["/home/me", "/home/me/site", "/home/meg", "/srv"].map(
     (path) => remotePathRemark(path, "/home/me")?.level,
   );
@@ -27,7 +27,7 @@ test("an absolute path gets a warning only if it is in the user's folder", () =>
   assert.equal(remotePathRemark("/srv", "/"), undefined);
 });
 
-test("a stack for another host cannot mount a folder of this machine", async () => {
+test("rejects client-relative bind mounts in a stack for a remote daemon", async () => {
   const input = `services:
   web:
     image: nginx
@@ -46,7 +46,7 @@ volumes:
   assert.equal((await weftAt("/socket", ["stack", "config", "-c", "-"], { input })).stderr, "");
 });
 
-test("this machine's folder and programs say nothing about another host", async () => {
+test("doesn't use the local working directory or PATH for a remote daemon", async () => {
   const context = new CliContext(processEnvironment);
   context.daemon.host = "ssh://east";
   assert.equal(commandFields(["sh"], { Rootfs: "/" }, context.environment).WorkingDir, undefined);

@@ -10,7 +10,7 @@ import { type FakeSsh, withFakeSsh } from "../ssh/fake-ssh.ts";
 
 type Weft = (line: string, use?: Use) => ReturnType<typeof weftAt>;
 
-/** Runs `work` for a user with the contexts east, which is the current one, and west. Each login fails with its host's name. */
+/** Runs `work` with contexts east (current) and west. SSH always fails, so errors reveal the host. */
 function withContexts(work: (weft: Weft, ssh: FakeSsh) => Promise<void>): Promise<void> {
   return withFakeSsh("exit 255", async (ssh) => {
     const weft: Weft = (line, use) =>
@@ -25,7 +25,7 @@ function withContexts(work: (weft: Weft, ssh: FakeSsh) => Promise<void>): Promis
   });
 }
 
-test("an option comes before WEFT_HOST, that before WEFT_CONTEXT, and that before the current context", () =>
+test("selects the daemon by flag, then WEFT_HOST, then WEFT_CONTEXT, then the current context", () =>
   withContexts(async (weft) => {
     const both = { WEFT_HOST: "ssh://north", WEFT_CONTEXT: "west" };
     for (const [line, env, host] of [
@@ -44,7 +44,7 @@ test("an option comes before WEFT_HOST, that before WEFT_CONTEXT, and that befor
     assert.match((await weft("--context nope ps")).stderr, /context "nope" does not exist/);
   }));
 
-test("contexts are listed, inspected, completed and removed without a login", () =>
+test("lists, inspects, completes and removes contexts without connecting over SSH", () =>
   withContexts(async (weft, { logins }) => {
     const list = async () => (await weft("context ls --format {{.Name}},{{.Current}},{{.Host}}")).stdout;
     const local = "unix:///run/weft/weft.sock";
@@ -75,7 +75,7 @@ test("contexts are listed, inspected, completed and removed without a login", ()
     assert.deepEqual(logins(), []);
   }));
 
-test("a damaged file of contexts sends no command to this host's daemon", () =>
+test("fails on a corrupt contexts file instead of falling back to the local daemon", () =>
   withContexts(async (weft, { folder }) => {
     for (const content of ["{", '{"Current":"east","Contexts":[{"Name":"east"}]}']) {
       writeFileSync(path.join(folder, ".config/weft/contexts.json"), content);
@@ -83,7 +83,7 @@ test("a damaged file of contexts sends no command to this host's daemon", () =>
     }
   }));
 
-test("commands that act on this machine refuse another host, and show the line for ssh", () =>
+test("local-only commands reject a remote context and suggest the equivalent ssh command", () =>
   withContexts(async (weft, { logins }) => {
     for (const words of [
       "up --config /no/file",
@@ -105,7 +105,7 @@ test("commands that act on this machine refuse another host, and show the line f
     assert.deepEqual(logins(), []);
   }));
 
-test("the daemon, the lab and the engines' plugins ignore the current context", () =>
+test("the daemon, lab and engine plugin commands ignore the current context", () =>
   withContexts(async (weft, { logins, folder }) => {
     assert.match((await weft("daemon --check-config")).stderr, /needs --config/);
     assert.match(
@@ -118,12 +118,12 @@ test("the daemon, the lab and the engines' plugins ignore the current context", 
     assert.deepEqual(logins(), []);
   }));
 
-test("only the user can read or change the contexts", () =>
+test("writes the contexts file with mode 0600", () =>
   withContexts(async (_weft, { folder }) => {
     assert.equal(statSync(path.join(folder, ".config/weft/contexts.json")).mode & 0o777, 0o600);
   }));
 
-test("a command stays with its host when another terminal changes the context", () =>
+test("a running command keeps its daemon when the current context changes", () =>
   withContexts(async (weft, { env }) => {
     const daemon = new SelectedDaemon(Object.create(processEnvironment, { env: { value: env } }));
     const before = daemon.address;

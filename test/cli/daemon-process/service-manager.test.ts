@@ -6,7 +6,7 @@ import { withFolder } from "../../api/http-fixture.ts";
 import { NotifySocket } from "../../notify-socket.ts";
 
 for (const kind of ["path", "abstract name"]) {
-  test(`messages reach the service manager's socket at a ${kind}`, () =>
+  test(`sends sd_notify messages to NOTIFY_SOCKET (${kind})`, () =>
     withFolder(async (folder) => {
       const address = kind === "path" ? path.join(folder, "notify") : `@weft-test-${process.pid}`;
       const socket = new NotifySocket(address);
@@ -14,7 +14,7 @@ for (const kind of ["path", "abstract name"]) {
         const env: Record<string, string> = { NOTIFY_SOCKET: address, PATH: "/bin" };
         const errors: string[] = [];
         const manager = await ServiceManager.of(env, (message) => errors.push(message));
-        assert.deepEqual(env, { PATH: "/bin" }, "child processes do not inherit the variable");
+        assert.deepEqual(env, { PATH: "/bin" }, "child processes must not inherit NOTIFY_SOCKET");
         manager.status("one\n  and two");
         manager.ready("serving");
         manager.stopping("ending");
@@ -30,7 +30,7 @@ for (const kind of ["path", "abstract name"]) {
     }));
 }
 
-test("without a service manager nothing is sent, and a failed message is no error", async () => {
+test("does nothing without NOTIFY_SOCKET, and logs send failures instead of throwing", async () => {
   for (const [address, words] of [
     [undefined, undefined],
     ["", undefined],

@@ -13,7 +13,7 @@ const refuse = (code: ErrorCode) => (): never => {
   throw new WeftError(code, code);
 };
 
-/** Runs `work` with the target `name` of a fake daemon. `printed` collects the target's lines. */
+/** Runs `work` with a ForwardTarget backed by a fake daemon. `printed` collects its output. */
 function withTarget(
   name: string,
   operations: Partial<AllOperations>,
@@ -27,7 +27,7 @@ function withTarget(
   });
 }
 
-/** Returns the same channel, and a promise that resolves when its connection has closed. */
+/** Wraps an upgrade, adding a promise that resolves when its connection closes. */
 function watched({ peer, take }: Upgrade): Upgrade & { readonly closed: Promise<unknown> } {
   const events = new EventTarget();
   return {
@@ -37,11 +37,11 @@ function watched({ peer, take }: Upgrade): Upgrade & { readonly closed: Promise<
   };
 }
 
-test("connections that fail together share one new channel, and the old one closes", async (t) => {
+test("reconnects once when concurrent connections fail, and closes the old session", async (t) => {
   const connect = await serverFor(t, (socket) => socket.resume().end("two"));
   const stopped = watched(channelTo({ connect: async () => refuse("TASK_NOT_RUNNING")() }, "task 1"));
   const channels = [stopped, channelTo({ connect }, "task 2")];
-  const taskStream = async () => channels.shift() ?? assert.fail("a third channel");
+  const taskStream = async () => channels.shift() ?? assert.fail("unexpected third session");
   await withTarget("web", { taskStream }, async (target) => {
     await target.open();
     const answers = [80, 81].map(async (port) => text((await target.connect(port)).end()));
@@ -50,7 +50,7 @@ test("connections that fail together share one new channel, and the old one clos
   });
 });
 
-test("a service without a task is asked for again, and a sandbox of its name gets nothing", async (t) => {
+test("retries a missing service instead of falling back to a container with the same name", async (t) => {
   const connect = await serverFor(t, (socket) => socket.resume().end());
   const steps = [
     () => channelTo({ connect: async () => refuse("TASK_NOT_RUNNING")() }, "task 1"),
@@ -66,7 +66,7 @@ test("a service without a task is asked for again, and a sandbox of its name get
   });
 });
 
-test("a channel with many resets closes, and only a change of the task is printed", async () => {
+test("replaces the session after many resets, and prints a notice only if the task changes", async () => {
   const first = watched(channelTo({}, "task 1"));
   const channels = [first];
   const connect = async () => refuse("CONNECTION_FAILED")();
@@ -82,7 +82,7 @@ test("a channel with many resets closes, and only a change of the task is printe
   });
 });
 
-test("a sandbox is found by a short name or by four digits of its id, and is then asked for by its name", async () => {
+test("resolves a container by name or by an ID prefix of at least four characters", async () => {
   const operations = {
     taskStream: refuse("NOT_IN_CLUSTER"),
     container: async () => ({ ...sampleContainer, Name: "db" }),
@@ -93,7 +93,7 @@ test("a sandbox is found by a short name or by four digits of its id, and is the
   await withTarget("0a1", operations, (target) => assert.rejects(target.open(), /no such sandbox: 0a1/));
 });
 
-test("close ends the channel", async () => {
+test("close() closes the connection to the daemon", async () => {
   const channel = watched(channelTo({}));
   await withTarget("web", { taskStream: async () => channel }, async (target) => {
     await target.open();

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { DetachFilter, detachSequence } from "../../../src/cli/foreground/input-forwarder.ts";
 
-test("the keys that detach are found in any chunks, and other input is passed on", () => {
+test("detects the detach keys across chunk boundaries and forwards all other input", () => {
   const sequence = detachSequence("ctrl-p,ctrl-p,q");
   const bytes = fc.array(fc.constantFrom(16, 113, 97), { maxLength: 30 });
   fc.assert(

@@ -12,15 +12,18 @@ function withForwarder(work: (forwarder: SignalForwarder) => void): void {
   }
 }
 
-test("a signal before the command starts cancels the start", () =>
+test("cancels the start if a signal arrives before the container is running", () =>
   withForwarder((forwarder) => {
     process.emit("SIGTERM", "SIGTERM");
     process.emit("SIGHUP", "SIGHUP");
     assert.equal(forwarder.isCancelled, true);
-    assert.throws(() => forwarder.forwardTo(() => assert.fail("there is no command")), new ExitError(143));
+    assert.throws(
+      () => forwarder.forwardTo(() => assert.fail("no signal should be forwarded")),
+      new ExitError(143),
+    );
   }));
 
-test("a later signal is forwarded to the command", () =>
+test("forwards signals to the container once it has started", () =>
   withForwarder((forwarder) => {
     const received: NodeJS.Signals[] = [];
     forwarder.forwardTo((signal) => received.push(signal));
@@ -30,7 +33,7 @@ test("a later signal is forwarded to the command", () =>
     assert.equal(forwarder.isCancelled, false);
   }));
 
-test("a closed forwarder ignores signals", () => {
+test("removes its signal handlers when closed", () => {
   const before = process.listenerCount("SIGTERM");
   withForwarder(() => assert.equal(process.listenerCount("SIGTERM"), before + 1));
   assert.equal(process.listenerCount("SIGTERM"), before);

@@ -1,4 +1,4 @@
-// The decisions of `weft node add`, with a host that only answers. test/package/laptop.full.test.ts runs its scripts.
+// Tests `weft node add` against a mocked host. test/package/laptop.full.test.ts runs the real scripts.
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -14,9 +14,9 @@ import { weft } from "../cli-fixture.ts";
 import { withFakeSsh } from "../ssh/fake-ssh.ts";
 
 interface Scene {
-  /** Changes to what the inspection finds on a new Debian. */
+  /** Overrides for the inspection results, which default to a fresh Debian host. */
   readonly found?: Readonly<Record<string, string>>;
-  /** Answers of other scripts, by what they do. */
+  /** Canned output for the other scripts, keyed by description. */
   readonly answers?: Readonly<Record<string, string>>;
   readonly finding?: Finding;
   readonly daemon?: Partial<AllOperations>;
@@ -32,7 +32,7 @@ const ok: Finding = {
   Advice: "",
 };
 
-/** Runs `weft node add east OPTIONS`. A package has the version 2.0.0. */
+/** Runs `weft node add east OPTIONS`. Every package reports version 2.0.0. */
 async function add(t: TestContext, options: string, scene: Scene = {}) {
   const found = { machine: "x86_64", free: "9000000", apt: "/usr/bin/apt-get", ...scene.found };
   const scripts = new Map<string, string>();
@@ -84,7 +84,7 @@ const daemonOf = (NodeId: string) => ({
 });
 const noCluster = () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "no"));
 
-test("a new host is checked, gets weft, and joins with a token that is in no script", async (t) => {
+test("checks a new host, installs weft and joins it without leaking the token", async (t) => {
   const { stdout, stderr, scripts, changes, calls } = await add(t, `${deb} --advertise-addr eth1`);
   assert.deepEqual(calls.find(([name]) => name === "joinToken")?.slice(1), [
     "worker",
@@ -100,7 +100,7 @@ test("a new host is checked, gets weft, and joins with a token that is in no scr
   assert.doesNotMatch(scripts.get("look for programs") ?? "", /etcd/);
 });
 
-test("a first manager gets etcd, and with WireGuard the address that ssh has reached", async (t) => {
+test("--init installs etcd, and with --wireguard advertises the host's SSH address", async (t) => {
   const advertised = async (options: string) => {
     const { changes, scripts } = await add(t, `${deb} --init ${options}`, {
       answers: { "look for programs": "etcd-server" },
@@ -161,13 +161,13 @@ for (const [options, scene, message] of [
     /problems on east, so weft was not installed: cgroups: read-only \(mount them\)/,
   ],
 ] as const satisfies readonly (readonly [string, Scene, RegExp])[])
-  test(`nothing is installed or joined, because: ${message.source}`, async (t) => {
+  test(`doesn't install or join on error: ${message.source}`, async (t) => {
     const { status, stderr, scripts, changes } = await add(t, options, scene);
     assert.match(stderr, message);
     assert.deepEqual([status > 0, scripts.has("install weft"), changes], [true, false, []]);
   });
 
-test("--ignore-problems installs in spite of them, and shows what the daemon finds", async (t) => {
+test("--ignore-problems installs anyway and prints doctor findings as warnings", async (t) => {
   const { status, stderr } = await add(t, `${deb} --ignore-problems`, {
     finding: problem,
     daemon: { doctor: async () => [problem] },
@@ -176,7 +176,7 @@ test("--ignore-problems installs in spite of them, and shows what the daemon fin
   assert.match(stderr, /^weft: warning: east: cgroups: read-only/m);
 });
 
-test("a node of this cluster does not join again, and its word for its id changes nothing", async (t) => {
+test("doesn't rejoin an existing member or update a node based on its self-reported ID", async (t) => {
   const { Id } = sampleNode;
   const scene = {
     found: member(Id),
@@ -195,7 +195,7 @@ test("a node of this cluster does not join again, and its word for its id change
   }
 });
 
-test("in a cluster with WireGuard, a host needs it, and only a manager names the address that ssh has reached", async (t) => {
+test("requires WireGuard support in a WireGuard cluster, and advertises the SSH address only for managers", async (t) => {
   const Wireguard = { PublicKey: "", Endpoint: "", Relay: true, Path: "" };
   const inspect = async () => ({
     ...(await fakeService().service.cluster.inspect()),
@@ -220,18 +220,18 @@ test("in a cluster with WireGuard, a host needs it, and only a manager names the
   assert.deepEqual([await advertised(deb), await advertised(`${deb} --manager`)], [undefined, "203.0.113.7"]);
 });
 
-test("the files of an archive belong to root, whoever has packed them", async (t) => {
+test("extracts archives as root, ignoring the stored file ownership", async (t) => {
   assert.match((await add(t, "weft.tar.xz")).scripts.get("unpack weft.tar.xz") ?? "", /tar --no-same-owner/);
 });
 
-test("the command waits for a manager that has no quorum yet", async (t) => {
+test("retries while the manager has no quorum", async (t) => {
   let asked = 0;
   const node = async () =>
     asked++ === 0 ? Promise.reject(new WeftError("NO_QUORUM", "not yet")) : sampleNode;
   assert.equal((await add(t, deb, { manager: { node } })).status, 0);
 });
 
-test("a cluster without WireGuard is not taken for one with it", async (t) => {
+test("rejects --init --wireguard if the existing cluster doesn't use WireGuard", async (t) => {
   const { status, stderr } = await add(t, "--init --wireguard", {
     found: member("x"),
     daemon: daemonOf("x"),

@@ -1,4 +1,4 @@
-// The scripts run in a real shell, in which each program only writes its command line to a list.
+// Runs the install scripts in a real shell, with each command stubbed to log its arguments.
 
 import assert from "node:assert/strict";
 import { Readable, Writable } from "node:stream";
@@ -15,15 +15,15 @@ const context = new CliContext(Object.create(processEnvironment, { stderr: { val
 const fakes = ["apt_get", "cp", "dpkg", "journalctl", "lock", "mv", "rm", "sync", "systemctl"];
 
 interface Scene {
-  /** Further programs that the host has. */
+  /** Additional binaries installed on the host. */
   readonly programs?: readonly string[];
-  /** A pattern of the shell for the command lines that fail. */
+  /** Shell pattern matching the commands that should fail. */
   readonly failing?: string;
-  /** What `weft doctor` prints before it ends with status 1. */
+  /** Output of `weft doctor`, which then exits with code 1. */
   readonly doctor?: string;
 }
 
-/** Returns a shell, and the command lines that it has run. Its PATH is empty, so a script finds no real program. */
+/** Returns a shell that records its commands. PATH has no binaries, so nothing real can run. */
 function fakeShell({ programs = [], failing = "nothing", doctor = findings({}) }: Scene = {}) {
   const commands: string[] = [];
   const functions = [...fakes, ...programs].map(
@@ -38,7 +38,7 @@ function fakeShell({ programs = [], failing = "nothing", doctor = findings({}) }
       .replace(takeInstallLock, "lock")
       .replaceAll('"$node" --', "staged")
       .replaceAll("/usr/bin/node", "/")
-      .replace(/(apt|tini)-(get|static)/g, "$1_$2"); // the name of a function cannot have a hyphen
+      .replace(/(apt|tini)-(get|static)/g, "$1_$2"); // sh function names can't contain hyphens
     const whole = `PATH=/nowhere; ${functions.join("\n")}\n(set -e\n${body}\n); echo $?`;
     const lines = (await runProgram(ownNetns, "sh", ["-c", whole])).trimEnd().split("\n");
     const status = lines.pop();
@@ -63,7 +63,7 @@ function findings(changes: Partial<Record<keyof Finding, string>>): string {
   ]);
 }
 
-/** Installs a package of 1000 bytes on a new host of a cluster with WireGuard. Returns the command lines. */
+/** Installs a 1,000-byte package on a new host in a WireGuard cluster. Returns the commands run. */
 async function install(format: WeftPackage["format"], scene: Scene = {}, freeBytes = 400_001_000) {
   const shell = fakeShell(scene);
   const unknown = { version: undefined, architecture: "amd64" };
@@ -78,17 +78,17 @@ async function install(format: WeftPackage["format"], scene: Scene = {}, freeByt
   return shell.commands;
 }
 
-test("apt installs a .deb of any version, also after a broken run of dpkg or with a source that fails", async () => {
+test("installs a .deb, allowing downgrades, even if dpkg recovery or apt-get update fails", async () => {
   assert.match(
     (await install("deb", { failing: "dpkg*|*update" })).join("\n"),
     /^lock\nrm -r \/staging\/root\ndpkg .*\napt_get update\napt_get install .*--no-remove .*--reinstall --allow-downgrades \/staging\/weft.deb\nrm -rf \/staging$/,
   );
 });
 
-test("an archive's program comes last, and a daemon that does not restart is left to the next step", async () => {
+test("installs a tarball's /usr/lib/weft last and tolerates a failed daemon restart", async () => {
   const commands = await install("tar.xz", { failing: "*try-restart*" });
   assert.deepEqual(
-    commands.filter((line) => !line.endsWith("/staging/old")), // only if this machine has weft
+    commands.filter((line) => !line.endsWith("/staging/old")), // only if weft is installed here
     [
       "lock",
       "mv /staging/root/usr/lib/weft /staging/new",
@@ -102,10 +102,10 @@ test("an archive's program comes last, and a daemon that does not restart is lef
   );
 });
 
-test("the disk needs room for the package too", () =>
+test("includes the package size in the free disk space check", () =>
   assert.rejects(install("deb", {}, 400_000_999), /the disk of east is too full/));
 
-test("findings that weft cannot read give a message that names the host", async () => {
+test("includes the host name in the error when doctor output can't be parsed", async () => {
   for (const doctor of ["Killed", '[{"Check":', findings({ Level: "new" })])
     await assert.rejects(install("deb", { doctor }), {
       code: "HOST_SETUP",
@@ -113,7 +113,7 @@ test("findings that weft cannot read give a message that names the host", async 
     });
 });
 
-test("only the programs that lack are installed, and an etcd that was there stays on", async () => {
+test("installs only missing dependencies and doesn't disable a preexisting etcd", async () => {
   const installed = async (programs: readonly string[], isManager: boolean) => {
     const shell = fakeShell({ programs });
     await installPrograms(context, shell, isManager);
@@ -125,7 +125,7 @@ test("only the programs that lack are installed, and an etcd that was there stay
   assert.equal(await installed(enough, true), "systemctl disable --now etcd.service");
 });
 
-test("the daemon starts now and at each boot, and a failure shows what systemctl has said, and the journal", async () => {
+test("enables and starts the daemon, showing systemctl and journal output on failure", async () => {
   const starting = fakeShell({ failing: "*reset-failed*" });
   await startDaemon(starting);
   assert.match(starting.commands.join("\n"), /enable weft.service\n.*reset-failed.*$/);

@@ -10,7 +10,7 @@ for (const [configuration, address] of [
   ["hostname 127.0.0.1", undefined],
   ["hostname 10.0.0.7\nproxyjump gate", undefined],
 ] as const)
-  test(`with ${JSON.stringify(configuration)}, ssh reaches ${address ?? "no address that others could use"}`, () =>
+  test(`resolves SSH config ${JSON.stringify(configuration)} to ${address ?? "no usable address"}`, () =>
     withFakeSsh(`echo 'user me\n${configuration}'; exit`, async (ssh) => {
       assert.equal(await reachedAddress(parseSshAddress("ssh://east"), ssh), address);
     }));

@@ -21,7 +21,7 @@ function withShell(work: (shell: RootShell, ssh: FakeSsh) => Promise<void>): Pro
   });
 }
 
-test("a script ends at its first failure, reads nothing of the connection, and leaves the shell usable", () =>
+test("stops a script at its first error, isolates its stdin, and keeps the shell usable", () =>
   withShell(async (shell) => {
     await assert.rejects(shell.run("try", "echo one; echo two >&2; false; echo three"), {
       code: "HOST_SETUP",
@@ -30,7 +30,7 @@ test("a script ends at its first failure, reads nothing of the connection, and l
     assert.equal(await shell.run("read", "cat; echo 'it is \"here\"'"), 'it is "here"');
   }));
 
-test("a file arrives in several parts, and its folder ends with the shell", () =>
+test("uploads a large file in chunks and removes the staging directory when the shell exits", () =>
   withShell(async (shell, { folder }) => {
     const staging = await shell.temporaryFolder(`${folder}/staging.XXXXXX`);
     const chunks = [Buffer.alloc(17_000_000, "exit\n"), randomBytes(1000)];
@@ -40,7 +40,7 @@ test("a file arrives in several parts, and its folder ends with the shell", () =
     assert.equal(existsSync(staging), false);
   }));
 
-test("if the disk gets full, the rest of the file is not run as commands", () =>
+test("doesn't execute the rest of an upload as commands when the disk fills up", () =>
   withShell(async (shell, { folder }) => {
     const content = Buffer.alloc(1_000_000, `\n: > ${folder}/ran\n`);
     await assert.rejects(
@@ -50,7 +50,7 @@ test("if the disk gets full, the rest of the file is not run as commands", () =>
     assert.equal(existsSync(path.join(folder, "ran")), false);
   }));
 
-test("a connection that breaks says how to go on", () =>
+test("suggests rerunning the command when the SSH connection drops", () =>
   withShell((shell) =>
     assert.rejects(shell.run("try", "kill -KILL $$"), {
       code: "SSH_FAILED",
@@ -58,10 +58,10 @@ test("a connection that breaks says how to go on", () =>
     }),
   ));
 
-test("only root can write to what a script creates, whatever umask the login has", () =>
+test("runs scripts with umask 022 regardless of the login shell's umask", () =>
   withShell(async (shell) => assert.equal(await shell.run("ask", "umask"), "0022")));
 
-test("weft keeps only the end of an endless output", () =>
+test("keeps only the tail of very long output", () =>
   withShell(async (shell) => {
     const output = await shell.run("flood", "head -c 2000000 /dev/zero | tr '\\0' x; echo end");
     assert.ok(output.endsWith("xend") && output.length < 400_000, `${output.length} characters`);

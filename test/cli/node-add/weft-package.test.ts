@@ -8,13 +8,13 @@ import { isOlder, ownPackage, packageFile, programFile } from "../../../src/cli/
 import { withFolder } from "../../api/http-fixture.ts";
 import { weftProgram } from "../weft-program.ts";
 
-test("versions are in the order of semantic versioning", () => {
+test("orders versions by semver", () => {
   const versions = ["0.9.0", "0.10.0-rc.2", "0.10.0-rc.10", "0.10.0", "1.0.0"];
   for (const [i, a] of versions.entries())
     for (const [j, b] of versions.entries()) assert.equal(isOlder(a, b), i < j, `${a} ${b}`);
 });
 
-test("a package's name tells its version and its architecture, unless it was renamed", () =>
+test("parses the version and architecture from a package filename when present", () =>
   withFolder(async (folder) => {
     const read = (name: string) => {
       writeFileSync(path.join(folder, name), "");
@@ -28,7 +28,7 @@ test("a package's name tells its version and its architecture, unless it was ren
     assert.throws(() => packageFile("/no/weft.deb"), /there is no file/);
   }));
 
-test("only a weft from a package copies itself, and it copies no other file", () =>
+test("repackages itself only when installed from a package, and includes only weft's files", () =>
   withFolder(async (folder) => {
     assert.equal(ownPackage(weftProgram), undefined);
     mkdirSync(path.dirname(folder + programFile), { recursive: true });

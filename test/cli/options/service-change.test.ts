@@ -5,7 +5,7 @@ import { portsText } from "../../../src/cli/commands/tasks.ts";
 import { changedSpec } from "../../../src/cli/options/service-change.ts";
 import { publishedPorts, type ServiceValues } from "../../../src/cli/options/service-options.ts";
 
-test("--publish takes Docker's two forms", () => {
+test("--publish accepts Docker's short and long syntax", () => {
   for (const [text, expected] of [
     ["80", "0 80 tcp ingress"],
     ["8080:80/udp", "8080 80 udp ingress"],
@@ -46,7 +46,7 @@ const former = ServiceSpec.parse({
 const changed = (given: ServiceValues) =>
   ServiceSpec.parse(JSON.parse(JSON.stringify(changedSpec(former, [], given))));
 
-test("an update keeps what it does not name", () => {
+test("service update preserves fields that aren't specified", () => {
   assert.deepEqual(changed({}), former);
   const { Container, Ports } = changed({
     Env: ["A=9"],
@@ -59,12 +59,12 @@ test("an update keeps what it does not name", () => {
   assert.deepEqual(Ports, publishedPorts("81:81"));
 });
 
-test("options without an effect are refused", () => {
+test("rejects update options that would have no effect", () => {
   assert.throws(() => changed({ RemovedEnv: ["D"] }), /has no variable D/);
   assert.throws(() => changed({ Image: "nginx", Rootfs: "/" }), /either --image or --rootfs/);
 });
 
-test("a port's address is part of its name, and a removal without an address means each address", () => {
+test("distinguishes ports by host address, and removes all matches if no address is given", () => {
   const bound = { ...former, Ports: ["[::1]:80:80", "eth0:80:80", "81:81"].flatMap(publishedPorts) };
   const after = (given: ServiceValues) => portsText(ServiceSpec.parse(changedSpec(bound, [], given)).Ports);
   assert.equal(after({ RemovedPorts: ["eth0:80:80"] }), "[::1]:80->80/tcp, *:81->81/tcp");

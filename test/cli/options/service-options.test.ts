@@ -31,7 +31,7 @@ const former = ServiceSpec.parse({
   },
 });
 
-/** Runs `weft service update` with the options in `line`. Returns the new configuration, or the error. */
+/** Runs `weft service update` with the options in `line`. Returns the new spec, or stderr on error. */
 async function updated(line: string): Promise<ServiceSpec | string> {
   let spec = former;
   const { stderr } = await weft(["service", "update", "-d", ...(shellWords(line) ?? []), "web"], {
@@ -46,7 +46,7 @@ async function updated(line: string): Promise<ServiceSpec | string> {
   return stderr === "" ? spec : stderr;
 }
 
-/** Returns the values of `after` that differ from those of `before`, by their own keys. */
+/** Returns the fields of `after` that differ from `before`, flattening the nested container spec. */
 function changes(before: object, after: object): Record<string, unknown> {
   const earlier = new Map(Object.entries(before));
   const changed = Object.entries(after).flatMap(([key, value]) => {
@@ -94,7 +94,7 @@ for (const [line, expected] of [
   ["--no-healthcheck", { Health: { Args: [] } }],
   ["--image httpd --no-resolve-image", { Image: "httpd" }],
 ] as const)
-  test(`service update ${line} changes only what it names`, async () => {
+  test(`service update ${line} changes only the specified fields`, async () => {
     const spec = await updated(line);
     assert.deepEqual(typeof spec === "string" ? spec : changes(former, spec), expected);
   });
@@ -106,9 +106,9 @@ for (const [line, message] of [
   [`--args '"a'`, /A quote has no end/],
   ["--mount-add source=/srv,target=/v", /for a path, add type=bind/],
 ] as const)
-  test(`service update ${line} is refused`, async () => assert.match(String(await updated(line)), message));
+  test(`rejects service update ${line}`, async () => assert.match(String(await updated(line)), message));
 
-test("an update prints the daemon's warnings", async () => {
+test("service update prints warnings from the daemon", async () => {
   const { stderr } = await weft(["service", "update", "-d", "--force", "web"], {
     service: {
       updateService: async () => ({

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readUserFile } from "../../../src/cli/options/user-file.ts";
 
-test("a file that cannot be read is named, with the reason", () => {
+test("reports the path and reason when a file can't be read", () => {
   for (const [path, reason] of [
     ["/not/there", "no such file or directory"],
     ["/etc/passwd/x", "not a directory"],

@@ -3,19 +3,19 @@ import path from "node:path";
 import { withFolder } from "../../api/http-fixture.ts";
 import { weftProgram } from "../weft-program.ts";
 
-/** A program `ssh` that runs its command on this machine. */
+/** A fake `ssh` binary that runs the remote command locally. */
 export interface FakeSsh {
-  /** A temporary folder, which is HOME. */
+  /** Temporary directory used as HOME. */
   readonly folder: string;
-  /** The variables with which weft finds it. */
+  /** Environment that puts the fake on PATH. */
   readonly env: { readonly PATH: string; readonly HOME: string };
-  /** The process id and the arguments of each login. */
+  /** Returns the PID and arguments of each ssh invocation. */
   readonly logins: () => readonly { readonly pid: number; readonly args: string }[];
   /** Puts a shell script on the PATH. */
   readonly addProgram: (name: string, script: string) => void;
 }
 
-/** Runs `work` with a fake ssh. It runs the shell commands in `before` first, which may end it. */
+/** Runs `work` with a fake ssh. `before` is a shell snippet that the fake runs first; it may exit. */
 export function withFakeSsh(before: string, work: (ssh: FakeSsh) => Promise<void>): Promise<void> {
   return withFolder(async (folder) => {
     const [bin, log] = [path.join(folder, "bin"), path.join(folder, "logins")];

@@ -7,12 +7,12 @@ for (const [text, line] of [
   ["ssh://root@a.example.org:2222", "ssh -p 2222 root@a.example.org"],
   ["ssh://me@corp.example@[2001:db8::1]/run/other/weft.sock?sudo", "ssh me@corp.example@2001:db8::1"],
 ] as const)
-  test(`${text} is reached by ${line}`, () => {
+  test(`converts ${text} to ${line}`, () => {
     assert.equal(sshLine(parseSshAddress(text)), line);
     assert.equal(sshAddressText(parseSshAddress(text)), text);
   });
 
-test("an address has nothing that ssh or a shell could take for a command", () => {
+test("rejects malformed addresses and those that could inject ssh options or shell commands", () => {
   const wrong = [
     "",
     "-oProxyCommand=x",
@@ -31,13 +31,13 @@ test("an address has nothing that ssh or a shell could take for a command", () =
   for (const text of wrong) assert.throws(() => parseSshAddress(`ssh://${text}`), /invalid address/, text);
 });
 
-test("the refusal of a password does not repeat it", () => {
+test("rejects a password in the URL without echoing it", () => {
   assert.throws(() => parseSshAddress("ssh://me:hunter2@east"), {
     message: /^an ssh address cannot have a password[^2]*$/,
   });
 });
 
-test("a line for the user is quoted for both shells", () => {
+test("quotes a suggested ssh command for both the local and remote shell", () => {
   assert.equal(
     sshLine(parseSshAddress("ssh://east"), ["weft", "a b"]),
     String.raw`ssh east weft ''\''a b'\'''`,

@@ -15,7 +15,7 @@ import { fakeService, sampleNetwork } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
 import { withFakeSsh } from "./fake-ssh.ts";
 
-/** Runs `work` with a connection to a socket on a host whose shell profile prints. */
+/** Runs `work` with an SSH connection to a socket on a host whose shell profile prints a banner. */
 function withConnection(
   socket: string | undefined,
   work: (connection: SshConnection, socket: string, ssh: SshProcess) => Promise<void>,
@@ -35,7 +35,7 @@ function withConnection(
   });
 }
 
-test("one login carries requests with bodies, several at a time, and files", () => {
+test("multiplexes concurrent requests and file uploads over one SSH session", () => {
   const { service, calls } = fakeService();
   return withServer(service, ({ socketPath }) =>
     withConnection(socketPath, async (connection) => {
@@ -53,7 +53,7 @@ test("one login carries requests with bodies, several at a time, and files", () 
   );
 });
 
-test("a connection passes the end of each direction on, is not held up by another, and says why it has broken", () =>
+test("streams support half-close, don't block each other, and report a dropped SSH connection", () =>
   withConnection(undefined, async (connection, socket, ssh) => {
     await assert.rejects(connection.connect(), {
       code: "DAEMON_UNREACHABLE",
@@ -61,7 +61,7 @@ test("a connection passes the end of each direction on, is not held up by anothe
     });
     const server = net.createServer({ allowHalfOpen: true }, (client) => {
       const chunks: Buffer[] = [];
-      client.on("error", () => {}); // the test breaks it
+      client.on("error", () => {}); // reset by the test
       client.on("data", (chunk) => chunks.push(chunk)).on("end", () => client.end(Buffer.concat(chunks)));
     });
     await once(server.listen(socket), "listening");
@@ -71,7 +71,7 @@ test("a connection passes the end of each direction on, is not held up by anothe
         await connection.connect(),
         await connection.connect(),
       ];
-      const content = randomBytes(3_000_000); // more than a stream's window
+      const content = randomBytes(3_000_000); // exceeds the stream window
       await once(unread.end(content), "readable");
       assert.ok((await buffer(stream.end(content))).equals(content));
 

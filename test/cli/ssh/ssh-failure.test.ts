@@ -42,7 +42,7 @@ for (const [status, errors, output, message] of [
   ],
   [undefined, "", "", /has been cancelled$/],
 ] as const)
-  test(`a login that ends with ${JSON.stringify((errors || output).slice(-50))} has one clear message`, () => {
+  test(`turns the SSH failure ${JSON.stringify((errors || output).slice(-50))} into a one-line error`, () => {
     const error = loginFailure(parseSshAddress("ssh://me@east:23?sudo"), { status, errors }, output);
     assert.match(error.message, message);
     assert.doesNotMatch(error.message, /[\r\n]/);

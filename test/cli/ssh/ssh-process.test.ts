@@ -18,11 +18,11 @@ function hasEnded(pid: number | undefined): boolean {
   try {
     return /\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
   } catch {
-    return true; // its parent has collected it
+    return true; // already reaped
   }
 }
 
-test("ssh gets the host after --, checks host keys as the user has configured, and asks nothing during a completion", () =>
+test("passes the host after --, keeps the user's host key settings, and uses BatchMode for completion", () =>
   withFakeSsh("echo 'Host key verification failed.' >&2; exit 255", async ({ env, logins }) => {
     const { status, stderr } = await weftAt("ssh://me@east:23?sudo", ["rm", "a", "b"], { env });
     assert.equal(status, 1);
@@ -37,20 +37,20 @@ test("ssh gets the host after --, checks host keys as the user has configured, a
     assert.deepEqual(more, []);
   }));
 
-test("a signal that ends weft ends an ssh that still logs in", () =>
+test("stops a pending ssh login when weft is interrupted", () =>
   withFakeSsh("exec sleep 600", async ({ env, logins }) => {
     const weft = spawn(process.execPath, [weftProgram, "-H", "ssh://east", "ps"], {
       env,
       stdio: "ignore",
       detached: true,
     });
-    await until("ssh runs", () => logins().length > 0);
+    await until("ssh has started", () => logins().length > 0);
     weft.kill("SIGINT");
     assert.deepEqual(await once(weft, "exit"), [null, "SIGINT"]);
-    await until("ssh has ended", () => hasEnded(logins()[0]?.pid));
+    await until("ssh has exited", () => hasEnded(logins()[0]?.pid));
   }));
 
-test("Ctrl-C leaves the connection to a command that handles it", () => {
+test("keeps the SSH connection open on Ctrl-C if the command handles SIGINT", () => {
   const { service } = fakeService({
     async *flows({ signal }) {
       yield { Type: "complete", Node: "east" };
@@ -65,7 +65,7 @@ test("Ctrl-C leaves the connection to a command that handles it", () => {
       assert.match(String(await once(weft.stderr, "data")), /watching network/);
       process.kill(-(weft.pid ?? Number.NaN), "SIGINT");
       assert.deepEqual(await exit, [0, null], await output);
-      await until("ssh has ended", () => hasEnded(logins()[0]?.pid));
+      await until("ssh has exited", () => hasEnded(logins()[0]?.pid));
     }),
   );
 });
@@ -79,7 +79,7 @@ for (const [what, configuration, errors, attempts] of [
     "HOST IDENTIFICATION HAS CHANGED! Host key verification failed.",
     ["detached batch"],
   ],
-  ["a host that is off", "", "No route to host", ["detached batch"]],
+  ["an unreachable host", "", "No route to host", ["detached batch"]],
   ["a jump host", "proxyjump gate", "me@east: Permission denied (password).", ["foreground"]],
 ] as const)
   test(`with ${what}, ssh ${attempts.at(-1) === "foreground" ? "gets" : "does not get"} the terminal`, () => {
@@ -100,7 +100,7 @@ for (const [what, configuration, errors, attempts] of [
     });
   });
 
-test("weft's ssh does not become a master that ends with the command", async () => {
+test("disables ControlMaster unless ControlPersist is set", async () => {
   for (const [persist, isKeptOut] of [
     ["no", true],
     ["600", false],
@@ -121,7 +121,7 @@ test("weft's ssh does not become a master that ends with the command", async () 
     );
 });
 
-test("another host gets a login only for an image that the user names, and completes no words of a shell", (t) => {
+test("sends credentials over SSH only for an explicit image, and drops shell-unsafe completions", (t) => {
   const { service, calls } = fakeService({
     networks: () => ["app", "a$(id)"].map((Name) => ({ ...sampleNetwork, Name })),
   });
@@ -164,7 +164,7 @@ test("another host gets a login only for an image that the user names, and compl
   );
 });
 
-test("a slow login shows what ssh says, without the host's escape sequences", () =>
+test("shows ssh's stderr during a slow login, with escape sequences sanitized", () =>
   withFakeSsh("printf 'touch \\033]0;x\\007your key' >&2; read line", async ({ env }) => {
     const stderr = new PassThrough();
     const ssh = new SshProcess(parseSshAddress("ssh://east"), "true", {
@@ -173,7 +173,7 @@ test("a slow login shows what ssh says, without the host's escape sequences", ()
       terminals: () => ({ stderr: true }),
     });
     const login = assert.rejects(ssh.login("hello"));
-    await until("ssh's words are shown", () => stderr.readableLength > 0);
+    await until("ssh's stderr is shown", () => stderr.readableLength > 0);
     ssh.close();
     await login;
     assert.match(String(stderr.read()), /^touch [ -~\ufffd]*your key$/);

@@ -5,7 +5,7 @@ import { alignColumns, listingRenderer } from "../../../src/cli/text/listing.ts"
 
 const cell = fc.string({ unit: "grapheme-ascii" }).map((text) => text.replaceAll(/\s/g, "_"));
 
-test("the cells of a column are aligned, and no line ends in a space", () => {
+test("aligns columns without trailing whitespace", () => {
   fc.assert(
     fc.property(fc.integer({ min: 1, max: 5 }), (width) => {
       fc.assert(
@@ -34,7 +34,7 @@ test("the cells of a column are aligned, and no line ends in a space", () => {
   );
 });
 
-test("a table leaves out a column that may be empty, unless one cell is filled or the user names it", () => {
+test("hides an optional column unless it has a value or --format requests it", () => {
   const columns = [0, 1].map((i) => ({
     name: `C${i}`,
     header: `H${i}`,

@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { printable, shorten } from "../../../src/cli/text/printable.ts";
 import { unprintable } from "../../../src/core/index.ts";
 
-test("a printable text has no control characters", () => {
+test("escapes all control characters", () => {
   fc.assert(
     fc.property(fc.string({ unit: "binary" }), (text) => {
       const shown = printable(text);
@@ -18,7 +18,7 @@ test("a printable text has no control characters", () => {
   assert.equal(JSON.parse(printable(json)), JSON.parse(json));
 });
 
-test("a text is shortened to a number of characters, not of UTF-16 units", () => {
+test("truncates by characters rather than UTF-16 code units", () => {
   assert.equal(shorten("abcdef", 6), "abcdef");
   assert.equal(shorten("abcdefg", 6), "abcde…");
   assert.equal(shorten("😀😀😀", 2), "😀…");

@@ -16,7 +16,7 @@ const steps = [
   [former, task(1, {}), task(2, { Node: "west" })],
 ];
 
-/** Runs a command whose service settles at the second look at its tasks. Returns its standard error. */
+/** Runs a command whose service converges on the second task poll. Returns stderr. */
 async function progressOf(line: string, use: Use = {}): Promise<string> {
   let looks = 0;
   const { status, stderr } = await weft(line.split(" "), {
@@ -50,14 +50,14 @@ for (const line of [
   "service rollback web",
   "stack deploy -c - app",
 ])
-  test(`weft ${line} prints a plain line for each change of a task, unless it is quiet`, async () => {
+  test(`weft ${line} prints one line per task state change unless -q is set`, async () => {
     assert.equal(await progressOf(line), plain);
     assert.equal(await progressOf(line.replace(/^\w+ \w+/, "$& -q")), "");
   });
 
 const terminal = { stdin: true, stdout: true, stderr: true };
 
-test("a terminal gets a table that changes in place, unless it is dumb", async () => {
+test("redraws the progress table in place on a TTY unless TERM is dumb", async () => {
   assert.deepEqual((await progressOf("service scale web=2", { terminal })).split("\x1b[3A\x1b[J"), [
     "web.1     east      running\nweb.2               pending   (why\\x1b[2J)\nservice web: 1 of 2 tasks run\n",
     "web.1     east      running\nweb.2     west      running\nservice web: 2 of 2 tasks run\n",
@@ -65,7 +65,7 @@ test("a terminal gets a table that changes in place, unless it is dumb", async (
   assert.equal(await progressOf("service scale web=2", { terminal, env: { TERM: "dumb" } }), plain);
 });
 
-test("a small terminal gets the tasks that move, in lines that do not wrap", async () => {
+test("shows only in-progress tasks on a small terminal, truncating long lines", async () => {
   const text = await progressOf("service scale web=2", { terminal, size: () => ({ columns: 26, rows: 4 }) });
   assert.equal(text.split("\x1b[2A")[0], "web.2               pend…\nservice web: 1 of 2 task…\n");
 });

@@ -6,7 +6,7 @@ import { weft } from "../cli-fixture.ts";
 const Time = "2026-11-21T16:07:06.123456789Z";
 const honest: TaskOutput = { Task: "web.1", Node: "east", Time, Stream: "stdout", Text: "a\tb é" };
 
-/** Runs `weft service logs -t` for one line. `terminal` is the stream that is a terminal. */
+/** Runs `weft service logs -t` on a single log line. `terminal` selects which stream is a TTY. */
 async function shown(change: Partial<TaskOutput>, terminal?: TaskOutput["Stream"]): Promise<string> {
   const { stdout, stderr } = await weft(["service", "logs", "-t", "web"], {
     terminal: { stdin: false, stdout: terminal === "stdout", stderr: terminal === "stderr" },
@@ -19,7 +19,7 @@ async function shown(change: Partial<TaskOutput>, terminal?: TaskOutput["Stream"
   return stdout + stderr;
 }
 
-test("neither a task nor its node can write a line of another task", async () => {
+test("prevents a task or node from forging another task's log lines", async () => {
   const forged = "db.1@west | stolen";
   const cases: readonly (readonly [Partial<TaskOutput>, string])[] = [
     [{}, `${Time} web.1@east | a\tb é`],
@@ -36,7 +36,7 @@ test("neither a task nor its node can write a line of another task", async () =>
       assert.equal(await shown(change, terminal), `${line}\n`);
 });
 
-test("control sequences are escaped on a terminal, and reach a file or a pipe unchanged", async () => {
+test("escapes control sequences on a TTY but passes them through to files and pipes", async () => {
   const Text = "\x1b[2K\u009b1G";
   for (const Stream of ["stdout", "stderr"] as const) {
     assert.equal(await shown({ Text, Stream }, Stream), `${Time} web.1@east | \\x1b[2K\\u009b1G\n`);

@@ -3,12 +3,12 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { parseTemplate, renderTemplate } from "../../../src/cli/text/template.ts";
 
-test("a template without fields is printed unchanged", () => {
+test("renders a template with no fields unchanged", () => {
   const plain = fc.string().filter((text) => !text.includes("{{") && !text.includes("\\"));
   fc.assert(fc.property(plain, (text) => assert.equal(renderTemplate(parseTemplate(text), {}), text)));
 });
 
-test("a template prints fields, and fields of fields", () => {
+test("renders top-level and nested fields", () => {
   const object = { A: { B: "x", "c-d": 3 }, E: null, F: [1, "two"], G: false, __proto__: { H: 1 } };
   const render = (format: string) => renderTemplate(parseTemplate(format), object);
   assert.equal(render("<{{.A.B}}>{{ .A.c-d }}\\t{{.E}} {{.G}}\\n"), "<x>3\tnull false\n");
@@ -20,7 +20,7 @@ test("a template prints fields, and fields of fields", () => {
   }
 });
 
-test("an attribute that an event lacks is empty", () => {
+test("renders a missing event attribute as empty", () => {
   const parts = parseTemplate("<{{.Actor.Attributes.node}}>");
   assert.equal(renderTemplate(parts, { Actor: { Attributes: {} } }), "<>");
 });

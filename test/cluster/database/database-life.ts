@@ -1,4 +1,4 @@
-// A real PostgreSQL goes through everything that can happen to a service, while a client records every commit.
+// Puts a real PostgreSQL service through updates and failures while a client records every commit.
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -42,7 +42,7 @@ class Client {
           () => this.committed.push(String(row)),
           (error: unknown) => this.errors.add(String(error)),
         );
-        await delay(200); // limits the rate
+        await delay(200); // rate limit
       }
     };
     this.#writing = write();
@@ -53,7 +53,7 @@ class Client {
     return this.#writing;
   }
 
-  /** Waits for new commits, and checks that the database has every row that it has ever acknowledged. */
+  /** Waits for new commits, then checks that every acknowledged row is still in the database. */
   async verify(after: string): Promise<void> {
     const count = this.committed.length;
     await until(
@@ -68,7 +68,11 @@ class Client {
       [],
       `rows lost after ${after}`,
     );
-    assert.doesNotMatch([...this.errors].join("\n"), /does not exist/, `an empty database after ${after}`);
+    assert.doesNotMatch(
+      [...this.errors].join("\n"),
+      /does not exist/,
+      `the database was empty after ${after}`,
+    );
   }
 }
 
@@ -78,7 +82,7 @@ interface Setup {
   readonly afterBoot?: (node: TestNode) => Promise<unknown>;
 }
 
-/** Deploys examples/database, and disrupts it. */
+/** Deploys examples/database and checks that it survives each disruption. */
 export function liveWithDatabase(
   scene: ClusterScene,
   { sharedDirectory, afterBoot }: Setup = {},
@@ -116,7 +120,7 @@ export function liveWithDatabase(
       await afterBoot?.(node);
     };
 
-    // The database starts on a worker. From then on, an idle manager is the scheduler's first choice.
+    // Start the database on a worker. The idle manager then becomes the scheduler's preferred node.
     await setAvailability(manager, "pause");
     assert.match(await deploy(), sharedDirectory ? /created\n$/ : /will not fail over/);
     if (!sharedDirectory) await setAvailability(manager, "active");

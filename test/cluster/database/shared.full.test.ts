@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { clusterTests } from "../test-cluster.ts";
 import { liveWithDatabase } from "./database-life.ts";
 
-clusterTests()("PostgreSQL loses no commit on shared storage", async (scene) => {
+clusterTests()("PostgreSQL loses no commits on shared storage", async (scene) => {
   const {
     lab,
     nodes: [, two, three],
@@ -17,7 +17,7 @@ clusterTests()("PostgreSQL loses no commit on shared storage", async (scene) => 
   chownSync(source, 999, 999);
   execFileSync("mount", ["--bind", source, target]);
   try {
-    await lab.ok("reboot", three.name); // a node sees only the mounts that its disk had at boot
+    await lab.ok("reboot", three.name); // a node only sees mounts that existed at boot
     await liveWithDatabase(scene, { sharedDirectory: "/var/lib/shared" });
   } finally {
     execFileSync("umount", [target]);

@@ -1,4 +1,4 @@
-// One scenario on Docker's own bridge and on a network of weft. Docker's API has to give the same answers.
+// Runs one scenario on a native Docker bridge and on a weft network, and compares the API responses.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import path from "node:path";
@@ -6,7 +6,7 @@ import { repositoryFolder } from "../../fixture-file.ts";
 import { DockerApi } from "../../peers/docker-api.ts";
 import { type DockerScene, type DockerTests, serve } from "./docker-scene.ts";
 
-/** The answers that differ, each with the words by which docs/guides/docker.md explains it. */
+/** Fields that are expected to differ, each with a phrase from its note in docs/guides/docker.md. */
 const knownDifferences: readonly (readonly [RegExp, string])[] = [
   [/^network\.(Driver|IPAM\.Driver)$/, "driver: weft"],
   [
@@ -19,7 +19,7 @@ const knownDifferences: readonly (readonly [RegExp, string])[] = [
   [/\.hosts$/, "::ffff:"],
 ];
 
-/** The options of the scenario's containers, by their names. */
+/** `docker run` options, by container name. */
 const containers = {
   plain: "--network-alias www --hostname myhost",
   chosen: "--ip 10.66.0.99 --ip6 fd66::99 --mac-address 02:11:22:33:44:55",
@@ -28,7 +28,7 @@ const containers = {
   exposed: "--expose 80",
 };
 
-/** Runs the scenario on a network that `driver` chooses. Returns what Docker says, without ids and other random values. */
+/** Runs the scenario with the given driver flags. Returns Docker's view, with random values masked. */
 async function observe({ sh, nodes: [one] }: DockerScene, driver: string): Promise<Map<string, string>> {
   const api = new DockerApi(`/proc/${one.pid}/root/run/docker.sock`);
   const subnets = "--subnet 10.66.0.0/24 --gateway 10.66.0.1 --ipv6 --subnet fd66::/64 --gateway fd66::1";
@@ -80,7 +80,7 @@ function leavesOf(value: unknown, place: string): (readonly [string, string])[] 
 }
 
 export const comparisonTests: DockerTests = {
-  async "its API says the same about a network of weft as about its own bridge"(scene) {
+  async "the API reports the same data for a weft network as for a native bridge"(scene) {
     const own = await observe(scene, "--driver bridge");
     const wefts = await observe(scene, "--driver weft --ipam-driver weft");
     const unknown = [...new Set([...own.keys(), ...wefts.keys()])]
@@ -91,6 +91,6 @@ export const comparisonTests: DockerTests = {
     assert.match(wefts.get("published.inspected.Ports.80/tcp.0.HostPort") ?? "", /8080/);
     const page = readFileSync(path.join(repositoryFolder(), "docs/guides/docker.md"), "utf8");
     for (const [, words] of knownDifferences)
-      assert.ok(page.includes(words), `docs/guides/docker.md lacks: ${words}`);
+      assert.ok(page.includes(words), `docs/guides/docker.md doesn't mention: ${words}`);
   },
 };

@@ -6,23 +6,23 @@ import { type DockerRelease, versionOf } from "../../peers/docker-releases.ts";
 import { addDocker, removeDocker, shell } from "../engines.ts";
 import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "../test-cluster.ts";
 
-/** A lab whose first node has a Docker Engine. */
+/** A lab with Docker Engine on its first node. */
 export interface DockerScene extends ClusterScene {
   readonly release: DockerRelease;
   /** The Engine's major version. */
   readonly major: number;
-  /** Runs lines of shell on a node, by default on the first. Returns the output. Throws if a line fails. */
+  /** Runs a shell script on a node (default: the first) and returns its output. Throws on failure. */
   sh(lines: string, node?: TestNode): Promise<string>;
-  /** Creates a network by weft on the first node, and waits until Docker knows it. Returns weft's id. */
+  /** Creates a weft network on the first node and waits until Docker lists it. Returns its weft ID. */
   createNetwork(name: string, ...options: readonly string[]): Promise<string>;
-  /** Waits until the output of some lines matches, whether they fail or not. */
+  /** Reruns a script until its output matches `pattern`, ignoring the exit code. */
   eventually(lines: string, pattern: RegExp, node?: TestNode): Promise<void>;
 }
 
-/** Tests by their names. */
+/** Test functions, keyed by title. */
 export type DockerTests = Readonly<Record<string, (scene: DockerScene) => Promise<void>>>;
 
-/** Adds tests for one release of Docker. Each test gets a new Engine, and has to leave nothing that `weft drift` finds. */
+/** Registers tests for one Docker release. Each gets a fresh Engine and must leave no drift behind. */
 export function runDockerTests(release: DockerRelease, tests: DockerTests, { joined = true } = {}): void {
   const clusterTest = clusterTests({ joined });
   const version = versionOf(release);
@@ -30,7 +30,7 @@ export function runDockerTests(release: DockerRelease, tests: DockerTests, { joi
     clusterTest(`Docker ${version}: ${name}`, async (cluster) => {
       const { lab, nodes } = cluster;
       const [one] = nodes;
-      await shell(lab, one, `echo nameserver ${outsideAddresses.ipv4} > /etc/resolv.conf`); // it refuses at once
+      await shell(lab, one, `echo nameserver ${outsideAddresses.ipv4} > /etc/resolv.conf`); // queries fail fast
       await addDocker(lab, one, release);
       try {
         await work(sceneOf(cluster, release, Number.parseInt(version, 10)));
@@ -74,13 +74,13 @@ function sceneOf(cluster: ClusterScene, release: DockerRelease, major: number): 
   };
 }
 
-/** The command of a container that serves /etc, and of one that only waits. Both end at once on SIGTERM. */
+/** `docker run` arguments for a web server on /etc and for an idle container. Both stop instantly. */
 export const serve = "--stop-signal KILL box httpd -f -h /etc";
 export const wait = "--stop-signal KILL box sleep 100000";
 
 const nameServerProgram = fileURLToPath(new URL("../../e2e/name-server-program.js", import.meta.url));
 
-/** Starts a name server at all addresses of a node. It says that every name is 192.0.2.80. `node.end()` ends it. */
+/** Starts a DNS server on a node that resolves every name to 192.0.2.80. `node.end()` stops it. */
 export async function startNameServer(node: TestNode): Promise<void> {
   const { stdout } = node.start(process.execPath, [nameServerProgram, "192.0.2.80"], {
     stdio: ["ignore", "pipe", "inherit"],

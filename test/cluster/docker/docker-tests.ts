@@ -4,5 +4,5 @@ import { lifeTests } from "./life-tests.ts";
 import { networkTests } from "./network-tests.ts";
 import { traceTests } from "./trace-tests.ts";
 
-/** The tests that each release of Docker has to pass, besides `crashTests`. */
+/** Tests that every Docker release must pass, in addition to `crashTests`. */
 export const dockerTests: DockerTests = { ...comparisonTests, ...networkTests, ...lifeTests, ...traceTests };

@@ -6,13 +6,13 @@ import { type DockerTests, runDockerTests, serve } from "./docker-scene.ts";
 needsKernel("vxlan", "nftables bridge", "ipvlan");
 
 const tests: DockerTests = {
-  async "containers on an ipvlan network get their mode's default route, and find each other by name"({
+  async "ipvlan containers get the right default route in L2 and L3 mode and resolve each other"({
     nodes: [one],
     sh,
     createNetwork,
     eventually,
   }) {
-    // All ipvlan links of one parent have one mode, so the networks take turns.
+    // All ipvlan links on a parent share one mode, so test the networks one at a time.
     for (const [mode, gateway, route] of [
       ["l2", ["--gateway", "10.88.0.1"], /^default via 10\.88\.0\.1 dev eth0/],
       ["l3", [], /^default dev eth0/],
@@ -30,5 +30,5 @@ const tests: DockerTests = {
   },
 };
 
-// On emulated processors, a cluster's gossip and heartbeats take the time in which Docker expects containerd to start.
+// No cluster: on emulated CPUs, gossip and heartbeats make Docker time out waiting for containerd.
 runDockerTests(newestDocker, tests, { joined: false });

@@ -1,4 +1,4 @@
-// Docker and weft start, end and crash in every order.
+// Tests starts, stops and crashes of Docker and weft in every order.
 import assert from "node:assert/strict";
 import { until } from "../../e2e/until.ts";
 import { addDocker, addPodman, endDocker, shell, startDocker } from "../engines.ts";
@@ -10,7 +10,7 @@ const restartDocker = (signal: "KILL" | "TERM", options = "") =>
   `${endDocker(signal)}\n${startDocker(options)}`;
 
 export const lifeTests: DockerTests = {
-  async "containers of Docker and of weft find each other on an overlay network"(scene) {
+  async "Docker and weft containers reach each other by name on an overlay network"(scene) {
     const { lab, nodes, release, sh, eventually, createNetwork } = scene;
     const [one, two, three] = nodes;
     await addDocker(lab, two, release);
@@ -44,23 +44,23 @@ export const lifeTests: DockerTests = {
       ),
       /^web docker \S+ 0.0.0.0:8080->80\/tcp/,
     );
-    // A program's first question comes before Docker has told weft anything about its container.
+    // A container's first DNS query arrives before Docker has notified weft about the container.
     for (let turn = 0; turn < 5; turn++)
       assert.match(await sh("docker run --rm --network app box wget -qO- http://web/passwd", two), /^root:/);
 
-    // The Engine starts its containers again, without having said that they had ended.
+    // After a crash, the Engine restarts its containers without ever reporting that they stopped.
     await sh(restartDocker("KILL"));
     await eventually(page("client"), /^root:/, two);
-    // Docker stops a container while weft is away.
+    // Remove a container while weft is down.
     await lab.ok("kill", two.name);
     await sh("docker rm --force client > /dev/null 2>&1 &", two);
     await lab.ok("start", two.name);
-    await until("node2 has no sandbox", async () => (await two.ok("ps", "-aq")) === "");
+    await until("node2 has no containers", async () => (await two.ok("ps", "-aq")) === "");
     await eventually("docker ps --all --quiet | wc -l", /^0/, two);
     assert.deepEqual(await two.client.drift(), []);
   },
 
-  async "the README's lines: Docker, Podman and weft share a network on three hosts"(scene) {
+  async "README example: Docker, Podman and weft share a network on three hosts"(scene) {
     const { lab, nodes, sh, eventually, createNetwork } = scene;
     const [, two, three] = nodes;
     await startNameServer(three);
@@ -75,7 +75,7 @@ export const lifeTests: DockerTests = {
     await two.ok("engine", "rm", "podman");
   },
 
-  async "outside names resolve by a name server on loopback, with published ports, and while weft is down"(
+  async "resolves external names via a loopback DNS server, with published ports, and while weft is down"(
     scene,
   ) {
     const { lab, nodes, sh, eventually, createNetwork } = scene;
@@ -94,7 +94,7 @@ export const lifeTests: DockerTests = {
         assert.match(await sh(lookUp(container, "www.example.com")), /192\.0\.2\.80/);
     };
     await resolveOutside();
-    // Docker 20.10 asks the host's servers also for internal networks.
+    // Docker 20.10 forwards queries to the host's DNS servers even on internal networks.
     if (scene.major >= 26)
       await assert.rejects(sh("docker run --rm --network inner box nslookup -type=a www.example.com"));
 
@@ -106,7 +106,7 @@ export const lifeTests: DockerTests = {
     await resolveOutside();
   },
 
-  async "containers outlast a restart of Docker with live-restore"({
+  async "containers survive a Docker restart with live-restore"({
     nodes: [one],
     sh,
     createNetwork,
@@ -124,14 +124,14 @@ export const lifeTests: DockerTests = {
       await sh("weft run --rm --network back --rootfs / busybox wget -qO- http://web/passwd"),
       /^root:/,
     );
-    // Docker 28 crashes here if two interfaces have the same name on the host.
+    // Docker 28 crashes here if two interfaces share a host-side name.
     await sh("docker stop web; docker start web; docker rm --force web; docker version");
   },
 };
 
-/** Each of these takes minutes. */
+/** Crash recovery tests. Each takes several minutes. */
 export const crashTests: DockerTests = {
-  async "20 containers on three networks are back after a crash of both daemons, and after a reboot"(scene) {
+  async "20 containers on three networks recover from a crash of both daemons and from a reboot"(scene) {
     const { lab, nodes, sh, eventually, createNetwork } = scene;
     const [one, two] = nodes;
     await createNetwork("app", "-d", "overlay");
@@ -170,11 +170,10 @@ export const crashTests: DockerTests = {
     await areBack();
   },
 
-  "Docker and weft agree after each was killed, and after a reboot, while containers came and went":
-    agreeAfterFaults,
+  "Docker and weft stay in sync through daemon crashes and a reboot under container churn": agreeAfterFaults,
 };
 
-/** Starts and removes containers of Docker, one after the other, also while weft does not answer. */
+/** Script that starts and removes Docker containers in a loop, even while weft is down. */
 const comeAndGo = `
 for i in $(seq 20); do
   timeout 180 sh -c 'until docker version; do sleep 0.1; done' || break
@@ -182,7 +181,7 @@ for i in $(seq 20); do
   [ $((i % 2)) = 0 ] || docker rm --force c$i
 done > /dev/null 2>&1; true`;
 
-/** Shows whether a container that only Docker lists really runs, and whether it has a network. */
+/** Diagnostics on mismatch: prints each Docker container's state and addresses, and the dockerd log. */
 const showContainers = `set +e
 for id in $(docker ps --quiet); do
   docker inspect --format '{{.Name}} {{json .State}}' $id
@@ -225,8 +224,8 @@ async function agreeAfterFaults({
   let views = "";
   for (const [fault, happens] of Object.entries(faults)) {
     await sh(`docker run --detach --name web --network app --restart always ${serve}`);
-    const loop = shell(lab, one, comeAndGo).catch(() => {}); // a reboot ends the loop
-    await until("some containers run", async () => (await connected()).length > 2);
+    const loop = shell(lab, one, comeAndGo).catch(() => {}); // killed by a reboot
+    await until("several containers are running", async () => (await connected()).length > 2);
     await happens();
     await loop;
     const agree = async () => {
@@ -234,13 +233,15 @@ async function agreeAfterFaults({
       views = `Docker: ${docker}; weft: ${weft}`;
       return docker !== "" && docker === weft;
     };
-    await until(`both know the same after ${fault}`, agree, () => views).catch(async (error: unknown) => {
-      console.log(await sh(showContainers));
-      throw error;
-    });
+    await until(`Docker and weft list the same containers after ${fault}`, agree, () => views).catch(
+      async (error: unknown) => {
+        console.log(await sh(showContainers));
+        throw error;
+      },
+    );
     await eventually(page("web"), /^root:/);
     await sh("docker ps --all --quiet | xargs -r docker rm --force");
-    await until("weft has no container", async () => (await connected()).length === 0);
+    await until("weft lists no containers", async () => (await connected()).length === 0);
     await eventually(weftsLinks, /^end$/);
   }
 }

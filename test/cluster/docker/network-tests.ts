@@ -1,4 +1,4 @@
-// Networks that the user creates by Docker or by weft, and the options of containers on them.
+// Tests networks created through Docker or weft, and Docker's container options on them.
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { until } from "../../e2e/until.ts";
@@ -11,7 +11,7 @@ const create = "docker network create --driver weft --ipam-driver weft";
 const addressesOf = (container: string) =>
   `docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}' ${container}`;
 
-/** Two networks, one of them without a way out, and a third one that the user has created with weft. */
+/** Three Compose-managed weft networks (one internal), plus an external one created with weft. */
 const composeFile = `
 services:
   web:
@@ -44,7 +44,7 @@ networks:
 `;
 
 export const networkTests: DockerTests = {
-  async "networks of Docker are networks of weft"({ nodes: [one], sh, eventually }) {
+  async "networks created through Docker appear in weft"({ nodes: [one], sh, eventually }) {
     const options =
       "--subnet 10.66.0.0/16 --ip-range 10.66.5.0/24 --aux-address router=10.66.5.1 --label team=a";
     await sh(
@@ -81,7 +81,7 @@ export const networkTests: DockerTests = {
     ]);
   },
 
-  async "a network that Docker refuses hinders only its own tasks"({
+  async "a network that Docker rejects blocks only the tasks that use it"({
     nodes: [one],
     major,
     sh,
@@ -120,7 +120,7 @@ export const networkTests: DockerTests = {
     await eventually("docker ps --all --quiet | wc -l", /^0/);
   },
 
-  async "a container keeps its aliases and its address through a prune, and follows a rename"(scene) {
+  async "keeps aliases and addresses across a network prune, and updates DNS on rename"(scene) {
     const { nodes, sh, createNetwork, eventually } = scene;
     const [one] = nodes;
     await createNetwork("front", "--subnet", "10.67.0.0/24");
@@ -139,17 +139,14 @@ export const networkTests: DockerTests = {
       sh("docker inspect --format '{{range .NetworkSettings.Networks}}id {{.NetworkID}}{{end}}' web");
     const pruned = await networkId();
     await sh("docker stop web; docker network prune --force");
-    await until(
-      "weft has connected the container again",
-      async () => !["", pruned].includes(await networkId()),
-    );
+    await until("weft has reconnected the container", async () => !["", pruned].includes(await networkId()));
     await sh("docker start web; docker rename web site");
     for (const name of ["www", "site"]) await isFound("front", name, /10\.67\.0\.9/);
     await eventually("weft ps --format '{{.Names}}'", /^site$/);
     await isFound("front", "web", /can't find/);
   },
 
-  async "Docker publishes ports, whichever networks the container has"({
+  async "published ports work with any mix of Docker and weft networks"({
     nodes: [one, two],
     sh,
     createNetwork,
@@ -160,7 +157,7 @@ export const networkTests: DockerTests = {
     await sh("docker network create own");
     const fromOutside = (port: number) =>
       eventually(`timeout 2 busybox wget -qO- http://${one.ipv4}:${port}/passwd`, /^root:/, two);
-    // Docker connects a container to its networks in random order.
+    // Docker attaches a container's networks in random order.
     await sh(`docker create --name both --network own -p 9100:80 ${serve}; docker network connect app both`);
     for (let turn = 0; turn < 5; turn++) await sh("docker restart both");
     await fromOutside(9100);
@@ -168,7 +165,7 @@ export const networkTests: DockerTests = {
     await fromOutside(9100);
     assert.match(await sh("docker exec both ip -6 route"), /^default via .* metric 2048/m);
 
-    // A taken port fails the start, also between Docker and weft.
+    // A port conflict fails the start, including between Docker and weft containers.
     const taken = /already (allocated|in use)/;
     await assert.rejects(sh(`docker run -d --network app -p 9100:80 -p 9150:80 ${serve}`), taken);
     assert.match(
@@ -179,7 +176,7 @@ export const networkTests: DockerTests = {
     await assert.rejects(sh(`docker run -d --network app -p 9200:80 ${serve}`), taken);
     await one.remove();
 
-    // Only published ports lead to a container's second interface.
+    // A container's second interface is reachable only through published ports.
     const second = await sh("docker exec both ip -4 -o address | grep -o '169.254.[0-9.]*' | head -1");
     const fromOther = (address: string) =>
       sh(`docker run --rm --network other box sh -c 'timeout 2 wget -qO- http://${address}/passwd; exit'`);
@@ -202,13 +199,7 @@ export const networkTests: DockerTests = {
     );
   },
 
-  async "a container's options for its interfaces hold"({
-    nodes: [one],
-    major,
-    sh,
-    createNetwork,
-    eventually,
-  }) {
+  async "applies per-interface container options"({ nodes: [one], major, sh, createNetwork, eventually }) {
     await createNetwork(
       "front",
       "--ipv6",
@@ -225,7 +216,7 @@ export const networkTests: DockerTests = {
       /HWaddr 02:11:22:33:44:55[\s\S]*Bcast:10.67.0.255[\s\S]*Scope:Global[\s\S]*MTU:1400/,
     );
     if (major < 28) return;
-    // Docker prefers a network with both families to any priority.
+    // For the default route, Docker prefers a dual-stack network regardless of gw-priority.
     await createNetwork("four");
     const priority = await run("--network four --network name=back,gw-priority=100", "ip route show default");
     assert.deepEqual(priority.match(/^default via \S+/gm), ["default via 10.68.0.1"]);
@@ -246,7 +237,7 @@ export const networkTests: DockerTests = {
     assert.equal((await one.client.container("four")).Networks.front?.GlobalIPv6Address, "");
   },
 
-  async "a container on a macvlan network gets an address that no machine has"({
+  async "gives a macvlan container an address that no other host is using"({
     lab,
     nodes,
     sh,
@@ -254,7 +245,7 @@ export const networkTests: DockerTests = {
     eventually,
   }) {
     const [one, two] = nodes;
-    // The range begins with the addresses of the three nodes.
+    // The first addresses in this range belong to the three nodes.
     const lan = [
       "--subnet",
       "198.18.0.0/24",
@@ -269,7 +260,7 @@ export const networkTests: DockerTests = {
     assert.ok(!nodes.some(({ ipv4 }) => ipv4 === address), address);
     const fetch = `timeout 2 busybox wget -qO- http://${address}/passwd`;
     await eventually(fetch, /^root:/, two);
-    // The link has left the host. weft neither misses it there, nor takes it for a leftover in the container.
+    // The link has moved into the container. weft must not report it as missing or delete it as stale.
     await lab.ok("kill", one.name);
     await lab.ok("start", one.name);
     assert.deepEqual(await one.client.drift(), []);
@@ -278,7 +269,7 @@ export const networkTests: DockerTests = {
     await eventually("ip -brief link show type macvlan; echo end", /^end$/);
   },
 
-  async "a container on a network of another plugin gets that plugin's link, address and routes"({
+  async "a container on a third-party plugin network gets that plugin's link, address and routes"({
     nodes: [one],
     sh,
     createNetwork,
@@ -300,7 +291,12 @@ echo $! > /run/other/pid`);
     await sh("kill $(cat /run/other/pid)");
   },
 
-  async "Compose runs a stack on weft's networks"({ nodes: [one, two], sh, createNetwork, eventually }) {
+  async "Docker Compose runs a project on weft networks"({
+    nodes: [one, two],
+    sh,
+    createNetwork,
+    eventually,
+  }) {
     await createNetwork("app", "-d", "overlay");
     const compose = `cd /var/lib/stack && '${dockerCompose()}'`;
     await sh(`mkdir -p /var/lib/stack; cat > /var/lib/stack/compose.yaml << 'END'${composeFile}END`);
@@ -308,7 +304,7 @@ echo $! > /run/other/pid`);
     const get = (service: string, host: string) =>
       `docker exec stack-${service}-1 timeout 2 wget -qO- http://${host}/passwd`;
     for (const host of ["www", "db", "database", "10.77.0.10"]) await eventually(get("shop", host), /^root:/);
-    await assert.rejects(sh(get("db", "web"))); // they share no network
+    await assert.rejects(sh(get("db", "web"))); // no shared network
     await assert.rejects(sh(`docker exec stack-db-1 ping -c 1 ${outsideAddresses.ipv4}`), /unreachable/);
     const [, port] = /:(\d+)$/.exec(await sh(`${compose} port worker 80`)) ?? [];
     for (const published of ["8080", port])

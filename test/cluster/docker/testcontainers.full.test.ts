@@ -9,7 +9,7 @@ import { runDockerTests } from "./docker-scene.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-/** It has more than a hundred packages, so it is no dependency of weft. */
+/** Installed on demand rather than as a dependency, because it pulls in over a hundred packages. */
 const testcontainers = "testcontainers@11";
 
 const program = `
@@ -29,7 +29,7 @@ runDockerTests(newestDocker, {
       ),
     );
     await createNetwork("app");
-    // Its helper for cleaning up is an image from the Internet.
+    // Disable the Ryuk cleanup container, whose image would have to be pulled from the internet.
     const page = await sh(
       `cd '${folder}'; TESTCONTAINERS_RYUK_DISABLED=true '${process.execPath}' -e '${program}'`,
     );

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { type DockerTests, serve, wait } from "./docker-scene.ts";
 
-/** `weft trace` and `weft stats` with Docker's containers. */
+/** Tests `weft trace` and `weft stats` against Docker containers. */
 export const traceTests: DockerTests = {
-  "a trace goes from and to Docker's containers, and through its published ports": async ({
+  "traces traffic to and from Docker containers and through their published ports": async ({
     sh,
     createNetwork,
     nodes,

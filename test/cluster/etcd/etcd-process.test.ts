@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withAdvice } from "../../../src/cluster/etcd/etcd-process.ts";
 
-test("a member that has returned to a snapshot is told how to get the records again", () => {
+test("suggests demoting and promoting a manager whose etcd data was rolled back to a snapshot", () => {
   assert.match(
     withAdvice("tocommit(124) is out of range [lastIndex(115)]."),
     /weft node demote .* weft node promote$/,

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { webcrypto, X509Certificate } from "node:crypto";
 import { test } from "node:test";
-import "reflect-metadata"; // the next package fails to load without it
+import "reflect-metadata"; // required by the next import
 import {
   BasicConstraintsExtension,
   type Pkcs10CertificateRequestCreateParams,
@@ -21,7 +21,7 @@ const day = 24 * hour;
 const cluster = newId(systemRandom);
 const ca = await createCa(cluster, systemClock);
 
-test("a node's certificate has the node's id, its role and the cluster's id, and the CA has signed it", async () => {
+test("issues a CA-signed certificate containing the node ID, role and cluster ID", async () => {
   const { id, certificate, key } = await newNode(JSON.parse(JSON.stringify(ca)), "worker");
   const read = new X509Certificate(certificate);
   const authority = new X509Certificate(ca.certificate);
@@ -31,8 +31,8 @@ test("a node's certificate has the node's id, its role and the cluster's id, and
   assert.match(key, /^-----BEGIN PRIVATE KEY-----/);
 });
 
-test("a certificate is valid for the given time from now, and is renewed after two thirds of it", async () => {
-  const now = Date.UTC(2060, 0, 1); // dates from 2050 on have another format
+test("issues certificates with the requested lifetime and renews them at two thirds of it", async () => {
+  const now = Date.UTC(2060, 0, 1); // dates from 2050 use GeneralizedTime
   const clock = { ...systemClock, now: () => now };
   const node = { id: newId(systemRandom), role: "worker" } as const;
   const { request } = await createSigningRequest();
@@ -46,7 +46,7 @@ test("a certificate is valid for the given time from now, and is renewed after t
   }
 });
 
-test("the CA signs only requests whose sender has the key", async () => {
+test("rejects a CSR that is malformed or has an invalid signature", async () => {
   const { request } = await createSigningRequest();
   const der = Buffer.from(request.replace(/-----.*-----/g, ""), "base64");
   der[der.length - 1] = (der.at(-1) ?? 0) ^ 1; // the signature's last byte
@@ -60,7 +60,7 @@ test("the CA signs only requests whose sender has the key", async () => {
     await assert.rejects(signRequest(ca, text, node, systemClock), { code: "INVALID_REQUEST", message });
 });
 
-test("no text of a sender reaches the library's reader of PEM, which can take days", async () => {
+test("never passes untrusted text to the library's PEM parser, which can hang on crafted input", async () => {
   const slow = `-----BEGIN X-----\na: b\n${"    c\n".repeat(8)}!`;
   const inPem = (body: string) =>
     `-----BEGIN CERTIFICATE REQUEST-----\n${body}\n-----END CERTIFICATE REQUEST-----`;
@@ -89,7 +89,7 @@ async function foreignRequest(
   return created.toString("pem");
 }
 
-test("a request's own subject and extensions do not count", async () => {
+test("ignores the subject and extensions requested in a CSR", async () => {
   const request = await foreignRequest(
     { name: "ECDSA", namedCurve: "P-256" },
     {
@@ -103,7 +103,7 @@ test("a request's own subject and extensions do not count", async () => {
   assert.equal(signed.ca, false);
 });
 
-test("the CA signs no keys of other kinds, which may be weak or slow", async () => {
+test("rejects a CSR whose key isn't ECDSA P-256", async () => {
   const rsa = { name: "RSASSA-PKCS1-v1_5", publicExponent: Uint8Array.of(1, 0, 1), hash: "SHA-256" };
   const node = { id: newId(systemRandom), role: "worker" } as const;
   for (const algorithm of [

@@ -8,12 +8,12 @@ import {
 } from "../../../src/cluster/identity/index.ts";
 import { type Clock, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 
-/** A clock that is `days` ahead of the machine's clock. */
+/** Returns a clock running `days` ahead of the system clock. */
 export function clockIn(days: number): Clock {
   return { ...systemClock, now: () => Date.now() + days * 86_400_000 };
 }
 
-/** Returns a new node whose certificate is signed by `ca`, at the time of `clock`. */
+/** Creates a node identity with a certificate issued by `ca` at the time given by `clock`. */
 export async function newNode(
   ca: CertificateAuthority,
   role: Role,

@@ -13,18 +13,18 @@ const { certificate } = await createCa(newId(systemRandom), systemClock);
 const token = createJoinToken(certificate, 4789, systemRandom);
 const { secret } = parseJoinToken(token);
 
-test("every join token has 89 characters, also if its digest or secret begins with zeros", () => {
+test("pads join tokens to 89 characters, keeping leading zeros", () => {
   assert.equal(token.length, 89);
   const zero = createJoinToken(certificate, 4789, { bytes: (length) => new Uint8Array(length) });
   assert.equal(parseJoinToken(zero).secret, "0".repeat(25));
 });
 
-test("a join token tells the cluster's data path port", () => {
+test("encodes the cluster's data path port in the join token", () => {
   for (const port of [1024, 49_151])
     assert.equal(parseJoinToken(createJoinToken(certificate, port, systemRandom)).dataPort, port);
 });
 
-test("a text that is no join token is refused without its secret", () => {
+test("rejects a malformed join token without leaking its secret", () => {
   const cases = [
     ["", /has to begin with WEFT-1-/],
     [token.replace("WEFT", "SWMTKN"), /has to begin with WEFT-1-/],
@@ -43,7 +43,7 @@ test("a text that is no join token is refused without its secret", () => {
     );
 });
 
-test("a token gives its role, and a replaced one none", () => {
+test("maps a join token to its role and rejects a rotated token", () => {
   const random = seededRandom("tokens");
   const tokens = {
     manager: createJoinToken(certificate, 4789, random),

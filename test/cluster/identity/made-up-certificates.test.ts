@@ -1,4 +1,4 @@
-// Each of these certificates and keys has crashed or stalled a process.
+// Regression tests for crafted certificates and keys that once crashed or hung a process.
 
 import assert from "node:assert/strict";
 import { KeyObject, webcrypto } from "node:crypto";
@@ -25,14 +25,14 @@ const cluster = newId(systemRandom);
 const ca = await createCa(cluster, systemClock);
 const [manager, worker] = [await newNode(ca, "manager"), await newNode(ca, "worker")];
 
-/** Returns a value in DER (X.690 §8.1). All its arguments are in hexadecimal, and so is the result. */
+/** Encodes a DER value (X.690 §8.1). The arguments and result are hex strings. */
 function der(tag: string, ...parts: readonly string[]): string {
   const length = parts.join("").length / 2;
   const hex = length.toString(16);
   return [tag, length < 128 ? hex.padStart(2, "0") : `82${hex.padStart(4, "0")}`, ...parts].join("");
 }
 
-/** Returns a certificate with the CA's name, whose extended key usage has an OID that OpenSSL refuses to print. */
+/** Forges a certificate with the CA's name and an extended key usage OID that OpenSSL won't print. */
 async function withLongOid(): Promise<Omit<NodeCredentials, "ca">> {
   const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
   const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
@@ -46,18 +46,18 @@ async function withLongOid(): Promise<Omit<NodeCredentials, "ca">> {
   return { certificate: certificate.toString("pem"), key };
 }
 
-/** Starts a server that sends these certificates, and answers each request with a manager's status. */
+/** Starts a fake manager that presents `chain` and replies to every request with a status. */
 async function serving(t: TestContext, key: string, ...chain: readonly string[]) {
   const server = createServer({ key, cert: chain.join("\n") }, (_request, response) =>
     response.end(JSON.stringify({ HasQuorum: true, Restored: 0 })),
   ).listen(0, "127.0.0.1");
   t.after(() => server.close().closeAllConnections());
   await once(server, "listening");
-  const address = { host: "127.0.0.1", port: (server.address() as AddressInfo).port }; // it listens on a port
+  const address = { host: "127.0.0.1", port: (server.address() as AddressInfo).port }; // TCP listener
   return { ...address, client: new ManagerClient(address, worker, isRemoved) };
 }
 
-test("a manager reads no field of a stranger's certificate", () =>
+test("a manager rejects an untrusted client certificate without parsing its fields", () =>
   withManager(async (server) => {
     const { credentials, client } = await join(server, 1);
     const stranger = new ManagerClient(
@@ -69,7 +69,7 @@ test("a manager reads no field of a stranger's certificate", () =>
     assert.equal((await client.call(managerRoutes.status)).HasQuorum, true);
   }));
 
-test("a node reads no field of a certificate that a server adds to its own", async (t) => {
+test("a node doesn't parse the fields of extra certificates in a server's chain", async (t) => {
   const added = await withLongOid();
   const { client, host, port } = await serving(t, worker.key, worker.certificate, added.certificate);
   await assert.rejects(client.call(managerRoutes.status), { code: "NOT_A_MANAGER" });
@@ -81,7 +81,7 @@ test("a node reads no field of a certificate that a server adds to its own", asy
   await assert.rejects(fetchCa(token, host, alone.port, t.signal), { code: "CERTIFICATE_REJECTED" });
 });
 
-test("OpenSSL gets no certificate with another kind of key, at either end", (t) =>
+test("client and server both reject non-P-256 certificates before OpenSSL sees them", (t) =>
   withManager(async (server) => {
     const algorithm = { name: "ECDSA", namedCurve: "P-384", hash: "SHA-256" };
     const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
@@ -103,7 +103,7 @@ test("OpenSSL gets no certificate with another kind of key, at either end", (t) 
     await assert.rejects(withChain(odd).call(managerRoutes.status), { code: "RESPONSE_LOST" });
   }));
 
-test("a node takes a manager's chain with two CAs, but no long one", async (t) => {
+test("accepts a manager chain with two CAs but rejects an oversized chain", async (t) => {
   const withCas = (count: number) =>
     serving(t, manager.key, manager.certificate, ...Array.from({ length: count }, () => ca.certificate));
   assert.equal((await (await withCas(2)).client.call(managerRoutes.status)).HasQuorum, true);
@@ -112,7 +112,7 @@ test("a node takes a manager's chain with two CAs, but no long one", async (t) =
     await assert.rejects(request(), { code: "CERTIFICATE_REJECTED", message: /more than 5000 bytes/ });
 });
 
-test("no point of a signing request's key ends the process", async () => {
+test("rejects a CSR with an invalid curve point without crashing", async () => {
   const curve = "301306072a8648ce3d020106082a8648ce3d030107";
   const [zeros, ones] = ["00".repeat(32), "ff".repeat(32)];
   for (const point of [

@@ -25,7 +25,7 @@ import { clockIn, newNode } from "./cluster-fixture.ts";
 const host = "127.0.0.1";
 const cluster = newId(systemRandom);
 const ca = await createCa(cluster, systemClock);
-const foreignCa = await createCa(cluster, systemClock); // claims to be the CA of this cluster
+const foreignCa = await createCa(cluster, systemClock); // impersonates this cluster's CA
 const otherCa = await createCa(newId(systemRandom), systemClock);
 const [manager, worker, removed] = [
   await newNode(ca, "manager"),
@@ -46,16 +46,16 @@ after(() => {
 async function listen(server: Server): Promise<number> {
   servers.push(server.listen(0, host));
   await once(server, "listening");
-  return (server.address() as AddressInfo).port; // a TCP server's address
+  return (server.address() as AddressInfo).port; // always a TCP address
 }
 
 /**
- * Starts a manager's server. The answer is the peer's id or the error.
- * The path /join takes a token and a signing request, and answers the certificate.
+ * Starts a manager server that responds with the peer's ID or the error. `/join` instead takes a token and a
+ * CSR and returns the certificate.
  */
 function startManager(credentials: NodeCredentials): Promise<number> {
   const answer = async (request: IncomingMessage): Promise<string> => {
-    const socket = request.socket as TLSSocket; // the server has TLS
+    const socket = request.socket as TLSSocket; // an HTTPS server
     if (request.url !== "/join") return peerOf(socket, ca.certificate).id;
     const joining = JSON.parse(await text(request));
     const node = { id: newId(systemRandom), role: roleOfToken(joining.token, tokens) };
@@ -70,7 +70,7 @@ function startManager(credentials: NodeCredentials): Promise<number> {
   return listen(server);
 }
 
-/** Sends a request to a manager and returns its answer. */
+/** Sends a request to a manager and returns the response body. */
 async function ask(
   port: number,
   client: Parameters<typeof clientTls>[0],
@@ -85,12 +85,12 @@ async function ask(
 
 const port = await startManager(manager);
 
-test("a manager knows which node sends a request", async () => {
+test("a manager identifies the calling node by its certificate", async () => {
   assert.equal(await ask(port, worker, "/worker"), worker.id);
   assert.equal(await ask(port, manager, "/worker"), manager.id);
 });
 
-test("a manager refuses everybody else, and says why", async () => {
+test("a manager rejects missing, untrusted, expired and not-yet-valid certificates with a reason", async () => {
   const trusting = { ca: ca.certificate };
   const signed = await newNode(worker, "manager");
   const signedByNode = { ...signed, certificate: `${signed.certificate}\n${worker.certificate}` };
@@ -105,7 +105,7 @@ test("a manager refuses everybody else, and says why", async () => {
   for (const [client, answer] of cases) assert.match(await ask(port, { ...client, ...trusting }), answer);
 });
 
-test("a node whose certificate expires, or whose CA is replaced, is refused on a connection that is already open", async (t) => {
+test("rejects a node on an open connection once its certificate expires or its CA is rotated", async (t) => {
   const server = createTlsServer(serverTls(manager));
   const node = connect({ ...clientTls(worker, isRemoved), host, port: await listen(server) });
   t.after(() => node.destroy());
@@ -116,7 +116,7 @@ test("a node whose certificate expires, or whose CA is replaced, is refused on a
   assert.throws(() => peerOf(socket, foreignCa.certificate), /its CA was replaced/);
 });
 
-test("a node sends nothing to a server that is no manager of its cluster", async () => {
+test("a node rejects a server that is not a manager of its cluster", async () => {
   const cases = [
     [worker, "NOT_A_MANAGER"],
     [removed, "NOT_A_MANAGER"],
@@ -130,7 +130,7 @@ test("a node sends nothing to a server that is no manager of its cluster", async
   }
 });
 
-test("a node joins with a token, and then has the token's role", async () => {
+test("a node that joins with a token gets the token's role", async () => {
   const signal = AbortSignal.timeout(10_000);
   const trusted = await fetchCa(tokens.worker, host, port, signal);
   const { key, request } = await createSigningRequest();
@@ -141,7 +141,7 @@ test("a node joins with a token, and then has the token's role", async () => {
   assert.equal(roleIn(node.certificate), "worker");
 });
 
-test("a joining node finds out that it talks to another cluster, or to no manager", async () => {
+test("a joining node detects a foreign cluster or an unreachable manager", async () => {
   const never = new AbortController().signal;
   const foreign = await startManager(await newNode(foreignCa, "manager"));
   await assert.rejects(fetchCa(tokens.worker, host, foreign, never), { code: "CERTIFICATE_REJECTED" });
@@ -163,7 +163,7 @@ test("a joining node finds out that it talks to another cluster, or to no manage
   await assert.rejects(fetchCa(tokens.worker, host, closedPort, never), { code: "MANAGER_UNREACHABLE" });
 });
 
-test("a server accepts only TLS 1.3 with the fastest key exchange, and resumes no connection", async (t) => {
+test("the server requires TLS 1.3, rejects slow key exchanges and disables session resumption", async (t) => {
   const trusting = { host, port, ca: ca.certificate, checkServerIdentity: () => undefined };
   await assert.rejects(once(connect({ ...trusting, maxVersion: "TLSv1.2" }), "secureConnect"), {
     code: "ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION",
@@ -181,7 +181,7 @@ test("a server accepts only TLS 1.3 with the fastest key exchange, and resumes n
   assert.equal(second.isSessionReused(), false);
 });
 
-test("all connections with the same credentials share OpenSSL's context", async () => {
+test("connections with the same credentials share one OpenSSL context", async () => {
   const [one, other] = [await newNode(ca, "worker"), await newNode(ca, "worker")];
   const contextOf = (credentials: typeof one) => clientTls(credentials, () => false).secureContext;
   assert.equal(contextOf(one), contextOf(one));

@@ -32,7 +32,7 @@ const network = ClusterNetwork.parse({
   recalls: 0,
 });
 
-test("an endpoint may have each address of a subnet that has no other purpose", () => {
+test("all addresses in a subnet are assignable except the reserved ones", () => {
   const cases = [
     [lan, ["10.0.0.2", "10.0.0.254"], ["10.0.0.0", "10.0.0.1", "10.0.0.9", "10.0.0.255", "10.0.1.2"]],
     [subnetOf("10.0.0.0/30"), ["10.0.0.1"], ["10.0.0.0", "10.0.0.3"]],
@@ -50,14 +50,14 @@ test("an endpoint may have each address of a subnet that has no other purpose", 
   });
 });
 
-test("an address outside a network is refused with the network's subnets", () => {
+test("rejects an address outside the network and lists the valid subnets", () => {
   assert.equal(subnetWith(network, parseAddress("fd00::5")).subnet, "fd00::/64");
   assert.throws(() => subnetWith(network, parseAddress("10.1.0.1")), {
     message: "address 10.1.0.1 is outside network app: choose one of 10.0.0.0/24 or fd00::/64",
   });
 });
 
-test("a refusal names the address's holder, and names the network only if a recall can help", () => {
+test("address conflict errors report the owner, and include the network ID only if reclaiming could help", () => {
   const [address, holder] = [parseAddress("10.0.0.5"), newId(systemRandom)];
   const recall = { network: network.id };
   const cases = [
@@ -72,7 +72,7 @@ test("a refusal names the address's holder, and names the network only if a reca
   }
 });
 
-test("only the lack of a plugin's addresses says what to order", () => {
+test("address exhaustion errors include the allocation request only for IPAM plugin networks", () => {
   const ofPlugin = { ...network, ipam: { driver: "acme", options: {} } };
   const any = { subnet: lan.subnet, chosen: [], count: 2 };
   assert.deepEqual(lacking(network, any).details, { network: network.id });

@@ -34,7 +34,7 @@ const create = (store: Store, number: number, more: Partial<ClusterNetworkReques
 const addresses = (...texts: readonly string[]) => texts.map(parseAddress);
 const nothing = { kept: [], chosen: [], count: 0 };
 
-test("a network's VNI follows from its id, unless a lost node may still use this VNI", async () => {
+test("derives the VNI from the network ID, skipping VNIs that an unreachable node may still use", async () => {
   const store = new MemoryStore();
   const createWith = (start: string, last: string) =>
     store.transact((transaction) => {
@@ -51,7 +51,7 @@ test("a network's VNI follows from its id, unless a lost node may still use this
   assert.equal((await createWith("123456", "2")).vni, 0x92_3457);
 });
 
-test("each overlay network has subnets and a VNI of its own", async () => {
+test("allocates unique subnets and a unique VNI to each overlay network", async () => {
   const store = new MemoryStore();
   const first = await create(store, 1, { ipv6: true });
   const second = await create(store, 2, { ipv6: true });
@@ -78,7 +78,7 @@ test("each overlay network has subnets and a VNI of its own", async () => {
   );
 });
 
-test("a network that no node could create is refused at once, in the words of the nodes' driver", async () => {
+test("rejects an invalid network up front with the overlay driver's error message", async () => {
   const store = new MemoryStore();
   const mtu = (value: string) => ({ options: { [overlayOption.mtu]: value } });
   const cases: readonly (readonly [Partial<ClusterNetworkRequest>, RegExp])[] = [
@@ -95,7 +95,7 @@ test("a network that no node could create is refused at once, in the words of th
   assert.equal([...store.range("")].length, 1);
 });
 
-test("no overlay network has a subnet that a node is connected to", async () => {
+test("overlay subnets never overlap a node's connected subnets", async () => {
   const store = new MemoryStore();
   const node: Partial<NodeRecord> = { hostname: "one", subnets: [parsePrefix("10.0.0.0/23")] };
   await store.transact((transaction) => nodeTable.put(transaction, id(1), nodeRecord(id(1), node)));
@@ -120,7 +120,7 @@ test("no overlay network has a subnet that a node is connected to", async () => 
   );
 });
 
-test("a worker prevents no network by what it says about its subnets or its MTU", async () => {
+test("a worker cannot block network creation by reporting bogus subnets or MTU", async () => {
   const store = new MemoryStore();
   const put = (number: number, subnets: readonly string[]) =>
     store.transact((transaction) =>
@@ -140,7 +140,10 @@ test("a worker prevents no network by what it says about its subnets or its MTU"
   await create(store, 3, { subnets: [{ subnet: "10.77.0.0/24" }] });
 });
 
-/** What a manager and the workers use. A routed prefix ends with `>`. The pools are 10.0.0.0/20 and fd00::/60. */
+/**
+ * Prefixes in use on each node (manager first) and the expected allocation. A trailing `>` marks a routed
+ * prefix. The pools are 10.0.0.0/20 and fd00::/60.
+ */
 const uses: readonly (readonly [nodes: readonly (readonly string[])[], subnets: string])[] = [
   [[["10.0.0.2/32"], ["10.0.1.2/32", "fd00::53/128"]], "10.0.2.0/24 fd00:0:0:1::/64"],
   [[[], ["10.0.0.0/22>", "fd00::/63>"]], "10.0.4.0/24 fd00:0:0:2::/64"],
@@ -151,15 +154,15 @@ const uses: readonly (readonly [nodes: readonly (readonly string[])[], subnets: 
     ],
     "10.0.2.0/24 fd00::/64",
   ],
-  // The last worker lies.
+  // The last worker reports bogus prefixes.
   [[["10.0.0.0/23>"], ["10.0.2.2/32"], ["10.0.0.0/8"]], "10.0.3.0/24 fd00::/64"],
   [[[], ["10.0.0.0/22"], Array.from({ length: 16 }, (_, i) => `10.0.${i}.1/32>`)], "10.0.4.0/24 fd00::/64"],
   [[[], ["10.0.0.2/32"], ["10.0.0.0/21"], ["10.0.8.0/21"]], "10.0.1.0/24 fd00::/64"],
-  // The pools are full, and the worker's subnet still counts.
+  // The worker's subnet is still respected even though it exhausts the pool.
   [[["10.0.0.0/21", "10.0.8.0/22"], ["10.0.12.0/22"]], "POOLS_EXHAUSTED"],
 ];
 
-test("an automatic subnet avoids what any node uses or routes", async () => {
+test("automatic subnet allocation avoids prefixes that any node uses or routes", async () => {
   const pools = [
     { base: "10.0.0.0/20", size: 24 },
     { base: "fd00::/60", size: 64 },
@@ -187,7 +190,7 @@ test("an automatic subnet avoids what any node uses or routes", async () => {
   }
 });
 
-test("a lost answer loses no address, and addresses that a node gives up are free for others", async () => {
+test("a lost response leaks no addresses, and released addresses can be reallocated", async () => {
   const store = new MemoryStore();
   const overlay = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/29" }] });
   const subnet = parsePrefix("10.1.0.0/29");
@@ -210,7 +213,7 @@ test("a lost answer loses no address, and addresses that a node gives up are fre
   await assert.rejects(assign(2, { chosen: addresses("10.1.0.1") }), { code: "ADDRESS_IN_USE" });
   await assert.rejects(assign(2, { chosen: addresses("10.1.0.7") }), { code: "ADDRESS_OUT_OF_RANGE" });
   assert.deepEqual(await assign(1, { kept: addresses("10.1.0.2") }), ["10.1.0.2"]);
-  // The search goes on after the last address, and begins anew at the end.
+  // The search resumes after the last allocated address and wraps around.
   assert.deepEqual(await assign(2, { count: 4 }), ["10.1.0.4", "10.1.0.5", "10.1.0.6", "10.1.0.1"]);
   await store.transact((transaction) => freeAll(transaction, overlay.id));
   assert.deepEqual(
@@ -219,7 +222,7 @@ test("a lost answer loses no address, and addresses that a node gives up are fre
   );
 });
 
-test("a node keeps its addresses and gets others after the manager's state was restored from an old backup", async () => {
+test("a node keeps its addresses and can allocate more after the manager is restored from an old backup", async () => {
   const store = new MemoryStore();
   const overlay = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/24" }] });
   const given = await store.transact((transaction) =>
@@ -234,7 +237,7 @@ test("a node keeps its addresses and gets others after the manager's state was r
   assert.deepEqual(given.addresses, ["10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4"]);
 });
 
-test("whatever nodes ask for, which answers they lose and which requests come late, no address belongs to two", () =>
+test("never allocates an address to two nodes, despite lost responses and delayed requests", () =>
   fc.assert(
     fc.asyncProperty(
       fc.array(
@@ -257,7 +260,7 @@ test("whatever nodes ask for, which answers they lose and which requests come la
         const revisions = new Map<number, number>();
         const sent: (() => Promise<AssignedAddresses>)[] = [];
         for (const { node, kept, count, chosen, isLost, late, leaves } of steps) {
-          await sent[late ?? -1]?.().catch(() => {}); // nobody hears the answer
+          await sent[late ?? -1]?.().catch(() => {}); // the response is dropped
           if (leaves) {
             await store.transact((transaction) => freeAll(transaction, overlay.id, id(node)));
             held.delete(node);

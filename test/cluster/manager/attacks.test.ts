@@ -32,15 +32,16 @@ function asking(socket: Socket): Socket {
 }
 
 /**
- * Begins a request and never ends it. The server closes an idle connection after 5 s, which a loaded machine needs for the handshakes.
- * It is no heartbeat, because a fast machine would use up their quota before the limit of connections.
+ * Starts a request and never finishes it. The server closes idle connections after 5 s, and the handshakes
+ * can take that long on a loaded machine. Avoids the heartbeat route, where a fast machine would hit the
+ * quota before the connection limit.
  */
 function busy(socket: Socket): Socket {
   socket.write("POST /v1/node HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n");
   return socket.resume();
 }
 
-/** Opens connections one after the other, and returns them when the server has closed the first one. */
+/** Opens connections one at a time until the server closes the first, then returns them all. */
 async function openUntilClosed(open: () => Socket, event: string, most: number): Promise<readonly Socket[]> {
   const sockets: Socket[] = [];
   let isClosed = false;
@@ -53,7 +54,7 @@ async function openUntilClosed(open: () => Socket, event: string, most: number):
   return sockets;
 }
 
-test("strangers and single nodes with many connections lose their oldest ones, and nobody else notices", () =>
+test("evicts the oldest connections of a client over its limit without affecting other clients", () =>
   withManager(async (server) => {
     const { address } = server;
     const one = await join(server, 1);
@@ -71,7 +72,7 @@ test("strangers and single nodes with many connections lose their oldest ones, a
     for (const socket of sockets) socket.destroy();
   }));
 
-test("a stranger gets at most one answer on a connection, whatever it asks", () =>
+test("an unauthenticated client gets at most one response per connection", () =>
   withManager(async ({ address }) => {
     const heads = ["GET /x", "GET /v1/join", "HEAD /v1/records", "POST /v1/records", "POST /v1/join"].map(
       (start) => `${start} HTTP/1.1\r\n\r\n`,
@@ -92,7 +93,7 @@ const addresses = { Subnet: "10.0.0.0/24", Kept: [], Chosen: [], Count: 1, Recal
 const line = { Time: "", Stream: "stdout", Text: "" };
 const many = (count: number) => new Array(count).fill("10.0.0.9");
 
-/** What a worker sends: the path, the body, and the code of the answer. ID stands for the id of a network. */
+/** Worker requests as [path, body, expected error code]. `ID` is replaced with a network ID. */
 const requests: readonly (readonly [string, unknown, string])[] = [
   ["/v1/networks/..%2Fnodes%2FID/addresses", addresses, "NETWORK_NOT_FOUND"],
   ["/v1/networks/%00%C3%A9/addresses", addresses, "NETWORK_NOT_FOUND"],
@@ -128,7 +129,7 @@ const requests: readonly (readonly [string, unknown, string])[] = [
   ["/v1/node", { ...facts(1), DataAddress: "2001:db8::1" }, "INVALID_REQUEST"],
 ];
 
-test("a worker's hostile requests are refused, and change nothing", () =>
+test("rejects malicious worker requests without changing state", () =>
   withManager(async (server) => {
     const { manager, address, log } = server;
     const { credentials } = await join(server, 1);
@@ -145,10 +146,10 @@ test("a worker's hostile requests are refused, and change nothing", () =>
       );
     }
     assert.deepEqual(manager.nodes(), before);
-    assert.deepEqual(log, []); // a defect of the manager would be there
+    assert.deepEqual(log, []); // an internal error would be logged
   }));
 
-test("every route refuses a stranger before the body has come, and closes the connection", () =>
+test("every route rejects and disconnects an unauthenticated client before reading the body", () =>
   withManager(async ({ address, manager }) => {
     for (const { method, path } of serverRoutes([serviceFeature])) {
       const socket = connectTls({ ...address, ...clientTls({ ca: manager.authority.ca }, isRemoved) });
@@ -159,7 +160,7 @@ test("every route refuses a stranger before the body has come, and closes the co
     }
   }));
 
-test("the length of a list is checked before its items, and no item after the first wrong one", () => {
+test("validates list length before items and stops at the first invalid item", () => {
   const report = { Task: heartbeat.Run, State: "running" };
   const issuesOf = (Tasks: readonly object[]) =>
     TaskReports.safeParse({ Tasks }).error?.issues.map(({ code, path }) => `${code} ${path.join(".")}`);
@@ -167,7 +168,7 @@ test("the length of a list is checked before its items, and no item after the fi
   assert.deepEqual(issuesOf([report, ...new Array(39).fill({})]), ["custom Tasks.1.Task"]);
 });
 
-test("no value in any field of a request makes its check throw anything but a refusal", () => {
+test("malicious values in any request field cause only a validation error", () => {
   const nested = JSON.parse("[".repeat(20_000) + "]".repeat(20_000));
   const values = [{ length: { toString: 0 } }, { toString: 0 }, nested].flatMap((one) => [one, [one]]);
   for (const { body } of serverRoutes([serviceFeature]))
@@ -178,7 +179,7 @@ test("no value in any field of a request makes its check throw anything but a re
         });
 });
 
-test("a worker's words cannot control a terminal, and it learns nothing of other nodes' heartbeats", () =>
+test("strips control characters from worker messages and denies workers access to heartbeat data", () =>
   withManager(async (server) => {
     const { node, client } = await join(server, 1);
     await client.call(managerRoutes.heartbeat, { ...heartbeat, Hindrance: "full\u001b[2J\nnode2 ready" });
@@ -186,7 +187,7 @@ test("a worker's words cannot control a terminal, and it learns nothing of other
     await assert.rejects(client.call(managerRoutes.heard), { code: "NOT_A_MANAGER" });
   }));
 
-test("a worker that asks without end is refused, but its heartbeats and the other workers are not", () =>
+test("rate limits a flooding worker without affecting its heartbeats or other workers", () =>
   withManager(
     async (server) => {
       const [one, two] = [await join(server, 1), await join(server, 2)];
@@ -219,7 +220,7 @@ test("a worker that asks without end is refused, but its heartbeats and the othe
     { clock: { ...systemClock, monotonic: () => 0, sleep: async () => {} } },
   ));
 
-test("a stolen certificate ends with the CA, also on connections that are open", () =>
+test("CA rotation revokes a stolen certificate, even on open connections", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials, client: thief } = await join(server, 1);
@@ -231,14 +232,19 @@ test("a stolen certificate ends with the CA, also on connections that are open",
     await manager.authority.renew({ id: node }, (await createSigningRequest()).request, "127.0.0.1"); // as the real node does
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 2 });
     await manager.rotation.turnKeys(() => true);
-    assert.equal(manager.rotation.keys().keyring.keys.length, 2, "the thief knows the keys too");
+    assert.equal(
+      manager.rotation.keys().keyring.keys.length,
+      2,
+      "the cluster keys are compromised too and must be rotated",
+    );
     for (let next = await stream.next(); next.done !== true; next = await stream.next())
       assert.ok(!JSON.stringify(next.value).includes(manager.rotation.keys().keyring.keys[1] ?? ""));
     await assert.rejects(thief.call(managerRoutes.heartbeat, heartbeat), {
       code: "CERTIFICATE_REJECTED",
       message: /CA was replaced/,
     });
-    // A locked-out node and its manager have different CAs. This server keeps the old one, so the client takes the new one.
+    // A locked-out node and its manager trust different CAs. The test server still uses the old CA, so give
+    // the client the new one.
     const lockedOut = new ManagerClient(
       server.address,
       { ...credentials, ca: manager.authority.ca },
@@ -250,7 +256,7 @@ test("a stolen certificate ends with the CA, also on connections that are open",
     });
   }));
 
-test("the CA's key is not enough to act as a node", () =>
+test("the CA key alone is not enough to impersonate a node", () =>
   withManager(async (server) => {
     const { node, credentials, client } = await join(server, 1);
     const { key, request } = await createSigningRequest();
@@ -263,7 +269,7 @@ test("the CA's key is not enough to act as a node", () =>
     await client.call(managerRoutes.status);
   }));
 
-test("an address of no node gets only some handshakes, and a node's address gets more", () =>
+test("unknown source addresses get a lower TLS handshake limit than node addresses", () =>
   withManager(
     async (server) => {
       await (await join(server, 1)).client.call(managerRoutes.status);
@@ -285,7 +291,7 @@ test("an address of no node gets only some handshakes, and a node's address gets
     { clock: { ...systemClock, monotonic: () => 0 } },
   ));
 
-test("of two nodes with one name, a constraint means the older one, and only a user renames a node", () =>
+test("hostname constraints match the older of two same-named nodes, and only an operator can rename a node", () =>
   withManager(async (server) => {
     const { manager, address } = server;
     const first = await join(server, 1);
@@ -303,16 +309,24 @@ test("of two nodes with one name, a constraint means the older one, and only a u
     await first.client.call(managerRoutes.update, { ...facts(1), Hostname: "other" });
     assert.deepEqual([fitting("node.hostname==host1"), fitting("node.hostname!=host1")], [[first.node], []]);
     await manager.updateNode(first.node, { hostname: "other" });
-    assert.deepEqual(fitting("node.hostname==host1"), [], "it may be an impostor that has waited for this");
+    assert.deepEqual(
+      fitting("node.hostname==host1"),
+      [],
+      "the second node could be an impostor waiting for the name",
+    );
     await joinCluster(address, manager.authority.joinToken("worker"), { ...facts(3), Hostname: "host1" });
-    assert.deepEqual(fitting("node.hostname==host1"), [], "nor does a later node get the name by itself");
+    assert.deepEqual(
+      fitting("node.hostname==host1"),
+      [],
+      "a node that joins later does not inherit the name either",
+    );
     await manager.updateNode(second.node, { hostname: "host1" });
     assert.deepEqual(fitting("node.hostname==host1"), [second.node]);
     await assert.rejects(manager.updateNode(first.node, { hostname: "\u001b[2J" }), /invalid host name/);
     await assert.rejects(join(server, 1), /node other has its address 192.0.2.1/);
   }));
 
-test("OpenSSL never sees a certificate chain that is longer than a node's", () =>
+test("drops an oversized certificate chain before OpenSSL parses it", () =>
   withManager(async (server) => {
     const { credentials } = await join(server, 1);
     const answer = async (certificate: string) => {
@@ -335,7 +349,7 @@ test("OpenSSL never sees a certificate chain that is longer than a node's", () =
     assert.equal(await long.said, "end");
   }));
 
-test("a thief cannot use up the node's quota, and the old CA stays until a user confirms a renewal at another address", () =>
+test("a stolen key cannot exhaust the node's quota, and renewal from a new address blocks CA rotation until confirmed", () =>
   withManager(async (server) => {
     const { manager, store } = server;
     const { node, credentials } = await join(server, 1);
@@ -365,7 +379,7 @@ test("a thief cannot use up the node's quota, and the old CA stays until a user 
     assert.ok(later.authority.ca.includes(credentials.ca.trim()));
     await from("127.0.0.1").admitNode(head, { anyKey: true });
     now += 86_400_000;
-    await from("127.0.0.1").admitNode(head, { anyKey: true }); // a node that was off has its quota too
+    await from("127.0.0.1").admitNode(head, { anyKey: true }); // the quota survives a day offline
     await later.rotation.turnCa();
     assert.ok(later.authority.ca.includes(credentials.ca.trim()));
     await assert.rejects(
@@ -377,7 +391,7 @@ test("a thief cannot use up the node's quota, and the old CA stays until a user 
     assert.ok(!later.authority.ca.includes(credentials.ca.trim()));
   }));
 
-test("after a renewal, the former key neither changes the node's addresses nor lets the old CA go", () =>
+test("after renewal, the previous key cannot change node addresses or complete a CA rotation", () =>
   withManager(async (server) => {
     const { manager, address } = server;
     const { node, client: thief } = await join(server, 1);
@@ -400,7 +414,7 @@ test("after a renewal, the former key neither changes the node's addresses nor l
     assert.equal(manager.rotation.awaitedNodes(), undefined);
   }));
 
-test("a node reports its closed ports only seldom, and its tasks all the same", () =>
+test("rate limits closed-port reports without blocking task reports", () =>
   withManager(
     async (server) => {
       const { client } = await join(server, 1);
@@ -412,7 +426,7 @@ test("a node reports its closed ports only seldom, and its tasks all the same", 
     { clock: { ...systemClock, monotonic: () => 0 } },
   ));
 
-test("a manager's stolen certificate gets no certificate of the new CA, for a node or for etcd", () =>
+test("a stolen manager certificate cannot obtain node or etcd certificates from the new CA", () =>
   withManager(async ({ manager, address }) => {
     const { node, credentials } = await joinCluster(
       address,
@@ -421,7 +435,7 @@ test("a manager's stolen certificate gets no certificate of the new CA, for a no
     );
     const thief = new ManagerClient(address, credentials, isRemoved);
     const { request } = await createSigningRequest();
-    await thief.call(managerRoutes.certifyEtcd, { SigningRequest: request }); // the control
+    await thief.call(managerRoutes.certifyEtcd, { SigningRequest: request }); // baseline
     await manager.rotation.turnCa(true);
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
     await assert.rejects(thief.call(managerRoutes.certifyEtcd, { SigningRequest: request }), {
@@ -433,7 +447,7 @@ test("a manager's stolen certificate gets no certificate of the new CA, for a no
     );
   }));
 
-test("a manager without a quorum hears a heartbeat, but sends the node to another manager", () =>
+test("a manager without quorum records a heartbeat but responds with NO_QUORUM", () =>
   withManager(
     async (server) => {
       const { node, client } = await join(server, 1);
@@ -443,7 +457,7 @@ test("a manager without a quorum hears a heartbeat, but sends the node to anothe
     { quorum: () => AbortSignal.abort() },
   ));
 
-test("each refused machine is logged once, and no more than one a second", () => {
+test("logs each rejected host once, at most one line per second", () => {
   const lines: unknown[] = [];
   const clock = new TestClock();
   const log = new RefusalLog({ warn: ({ address }) => lines.push(address) }, clock);
@@ -455,7 +469,7 @@ test("each refused machine is logged once, and no more than one a second", () =>
   assert.deepEqual(lines, ["192.0.2.1", "192.0.2.2", "192.0.2.3"]);
 });
 
-test("a node's keys share one quota, and addresses cost tokens before they are written", () =>
+test("a node's keys share one quota, and address allocations are charged before they are stored", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
@@ -479,8 +493,8 @@ test("a node's keys share one quota, and addresses cost tokens before they are w
     };
     await session.admitNode(head, { tokens: 2895 }); // 105 tokens are left
     await ask(0, 128, 0); // 2 for the list, and 32 for new addresses
-    await ask(1, 128, 1); // 2 for the list, and 64 for new and former addresses
-    await ask(1, 0, 0); // 2 for the answer
+    await ask(1, 128, 1); // 2 for the list, 64 for new and freed addresses
+    await ask(1, 0, 0); // 2 for the reply
     await assert.rejects(ask(2, 128, 3), { code: "QUOTA_EXCEEDED" }); // 2 for the list
     assert.equal(holdersOf(manager.store, id).get(node), 128);
     assert.equal(manager.store.get(`taken/${id}/10.0.2.1`), undefined);
@@ -488,7 +502,7 @@ test("a node's keys share one quota, and addresses cost tokens before they are w
     await assert.rejects(sessionOf(former.key).admitNode(head, { anyKey: true }), { code: "QUOTA_EXCEEDED" });
   }));
 
-test("a node's body in chunks gets no answer, because each chunk costs time", () =>
+test("drops requests with chunked encoding, which is expensive to parse", () =>
   withManager(async (server) => {
     const { credentials } = await join(server, 1);
     const answerTo = async (framing: string) => {
@@ -505,7 +519,7 @@ test("a node's body in chunks gets no answer, because each chunk costs time", ()
     assert.equal(await answerTo('Transfer-Encoding: chunked\r\n\r\nc\r\n{"Tasks":[]}\r\n0\r\n\r\n'), "");
   }));
 
-test("a node's fourth stream of records ends its first one, and a long goodbye counts as several", () =>
+test("a node's fourth record stream closes its first, and a large shutdown notice costs extra quota", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
@@ -534,7 +548,7 @@ test("a node's fourth stream of records ends its first one, and a long goodbye c
     assert.equal(parts.streams.size, 0);
   }));
 
-test("the parser gets few of the requests that a stranger packs into one record", () =>
+test("limits how many pipelined requests are parsed from an unauthenticated client", () =>
   withManager(async ({ address }) => {
     let parsed = 0;
     const count = () => void parsed++;
@@ -549,7 +563,7 @@ test("the parser gets few of the requests that a stranger packs into one record"
     assert.equal(parsed, 28);
   }));
 
-test("a join token adds only so many nodes from one address, and refused joins use up a quota", () =>
+test("limits joins per source address and charges rejected joins to a quota", () =>
   withManager(async ({ manager }) => {
     const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
     const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);

@@ -19,7 +19,7 @@ async function newCluster() {
   return { manager, authority, join, first: await join("manager", 1) };
 }
 
-test("a token that is replaced while the certificate is signed admits nobody", async () => {
+test("rejects a join if the token is rotated while the certificate is being signed", async () => {
   const { manager, authority } = await newCluster();
   const request = { SigningRequest: await newRequest(), Node: facts(2) };
   const joining = authority.join(authority.joinToken("worker"), request);
@@ -30,21 +30,21 @@ test("a token that is replaced while the certificate is signed admits nobody", a
   assert.equal(manager.nodes().length, 1);
 });
 
-test("replacing the token of one role keeps the other role's token", async () => {
+test("rotating one role's join token leaves the other valid", async () => {
   const { authority } = await newCluster();
   const ofManagers = authority.joinToken("manager");
   assert.equal(authority.roleOfToken(await authority.rotateToken("worker")), "worker");
   assert.equal(authority.roleOfToken(ofManagers), "manager");
 });
 
-test("a manager's certificate is renewed only by that manager itself, not for whoever holds its key", async () => {
+test("a manager certificate can only be renewed locally, not by a remote caller with its key", async () => {
   const { authority, first } = await newCluster();
   const holder = { id: first.Node, key: keyOf(first.Certificate) };
   await assert.rejects(authority.renew(holder, await newRequest()), { code: "CERTIFICATE_REJECTED" });
   await authority.renew({ id: first.Node }, await newRequest());
 });
 
-test("only a manager gets a certificate for etcd, and it names the manager's address", async () => {
+test("issues etcd certificates only to managers, with the manager's IP as a SAN", async () => {
   const { authority, join, first } = await newCluster();
   const worker = await join("worker", 2);
   await assert.rejects(authority.certifyEtcd(worker.Node, await newRequest()), { code: "NOT_A_MANAGER" });

@@ -1,4 +1,4 @@
-// A cluster in memory is restored from a backup.
+// Backup and restore tests against an in-memory cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,12 +10,12 @@ import { MemoryStore, type Store, writeInPieces } from "../../../src/store/index
 import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
 import { ServiceScene } from "../node/service-scene.ts";
 
-/** Returns a backup whose records were not checked. */
+/** Backs up a store without validating its records. */
 async function fileOf(store: Store): Promise<Buffer> {
   return Buffer.concat(await backupOf(store, []));
 }
 
-/** Returns a cluster whose only manager is lost, its backup, and its two workers. */
+/** Creates a cluster with two workers, takes a backup, then kills the only manager. */
 async function withoutManager(seed: number, lostMs: number) {
   const cluster = new MemoryCluster(seed);
   const [lost, heir, worker] = [await cluster.add(), await cluster.add(), await cluster.add()];
@@ -31,7 +31,7 @@ function stateOf(manager: MemoryHost, { node }: MemoryHost) {
 }
 
 for (const lostMs of [0, 3000, 60_000])
-  test(`a restored manager calls a node ready only when the node asks it, after ${lostMs} ms without a manager`, async () => {
+  test(`a restored manager marks a node ready only after it reconnects (${lostMs} ms outage)`, async () => {
     for (const seed of [1, 2, 3]) {
       const { cluster, backup, heir, worker } = await withoutManager(seed, lostMs);
       cluster.block(worker);
@@ -40,7 +40,7 @@ for (const lostMs of [0, 3000, 60_000])
 
       cluster.heal();
       for (let waitedMs = 0; stateOf(heir, worker) !== "ready"; waitedMs += 50) {
-        assert.ok(waitedMs < 8000, `seed ${seed}: the worker has not found the manager`);
+        assert.ok(waitedMs < 8000, `seed ${seed}: the worker did not reconnect`);
         await cluster.time.run(50);
       }
       const { Restored } = await cluster.during(worker.node.managers.call(managerRoutes.status));
@@ -48,7 +48,7 @@ for (const lostMs of [0, 3000, 60_000])
     }
   });
 
-test("the former manager returns as a worker of the restored cluster", async () => {
+test("the previous manager rejoins the restored cluster as a worker", async () => {
   const { cluster, backup, lost, heir } = await withoutManager(1, 0);
   await cluster.during(heir.node.restore(backup, {}));
   await cluster.during(lost.start());
@@ -57,7 +57,7 @@ test("the former manager returns as a worker of the restored cluster", async () 
   assert.throws(() => lost.node.manager, { code: "NOT_A_MANAGER" });
 });
 
-test("a new host with the lost manager's address and name replaces that node, and the workers find it", async () => {
+test("restoring on a new host with the lost manager's address and name replaces that node, and workers reconnect", async () => {
   const { cluster, backup, heir, worker } = await withoutManager(1, 0);
   const fresh = new MemoryHost(cluster, 1);
   cluster.hosts[0] = fresh;
@@ -75,14 +75,14 @@ test("a new host with the lost manager's address and name replaces that node, an
   assert.deepEqual([stateOf(fresh, heir), stateOf(fresh, worker)], ["ready", "ready"]);
 });
 
-test("after a restore, dead hosts are down within the heartbeat timeout, although the manager hears nobody", async () => {
+test("marks dead hosts down within the heartbeat timeout after a restore, even if no node is reachable", async () => {
   const { cluster, backup, lost, heir, worker } = await withoutManager(1, 0);
   const dead = heir.node.records.nodes.filter(({ hostname }) => hostname !== heir.name);
   await lost.powerOff();
   await worker.powerOff();
   const began = cluster.time.monotonic();
   await cluster.during(heir.node.restore(backup, {}));
-  assert.ok(cluster.time.monotonic() - began < 5000, "the restore waits for hosts that are off");
+  assert.ok(cluster.time.monotonic() - began < 5000, "restore must not wait for powered-off hosts");
   await cluster.time.run(10_000);
   assert.deepEqual(
     dead.map(({ id }) => heir.node.manager.statusOf(id).state),
@@ -90,7 +90,7 @@ test("after a restore, dead hosts are down within the heartbeat timeout, althoug
   );
 });
 
-test("a node that was down in the backup stays down, and one that is not heard keeps the restore as its reason", async () => {
+test("after a restore, a down node stays down and an unreachable node's status mentions the restore", async () => {
   const cluster = new MemoryCluster(1);
   const [manager, off, blocked] = [await cluster.add(), await cluster.add(), await cluster.add()];
   const [offId, blockedId] = [off.node.records.joined.node, blocked.node.records.joined.node];
@@ -106,7 +106,7 @@ test("a node that was down in the backup stays down, and one that is not heard k
   assert.match(manager.node.manager.statusOf(blockedId).reason, /restored the cluster/);
 });
 
-test("a restore is refused, and changes nothing, if the file is damaged or the host would get other addresses", async () => {
+test("rejects a restore with a corrupt file, a changed advertise address or a host from another cluster", async () => {
   const { cluster, backup, heir } = await withoutManager(1, 0);
   await assert.rejects(cluster.during(heir.node.restore(backup.subarray(0, 40), {})), /the file is damaged/);
   await assert.rejects(
@@ -118,7 +118,7 @@ test("a restore is refused, and changes nothing, if the file is damaged or the h
   assert.throws(() => heir.node.manager, { code: "NOT_A_MANAGER" });
 });
 
-/** Returns a cluster with one manager and one worker, whose records fill several pieces. */
+/** Creates a two-node cluster with enough records to span several backup chunks. */
 async function withManyRecords() {
   const cluster = new MemoryCluster(1);
   const [manager, worker] = [await cluster.add(), await cluster.add()];
@@ -127,7 +127,7 @@ async function withManyRecords() {
   return { cluster, manager, worker };
 }
 
-test("a backup has the records of its beginning, and one that ends after a piece is refused", async () => {
+test("a backup is a point-in-time snapshot, and truncation at a chunk boundary is detected", async () => {
   const { store } = (await withManyRecords()).manager.node.manager;
   const all = [...store.range("")];
   const [pieces] = await Promise.all([
@@ -140,7 +140,7 @@ test("a backup has the records of its beginning, and one that ends after a piece
 });
 
 for (const who of ["manager", "worker"] as const)
-  test(`a ${who} that is killed after any commit of a restore has either its old records or the backup's, and no rest of the others`, async () => {
+  test(`restore is atomic and leaves no stale records when a ${who} is killed after any commit`, async () => {
     const outcomes = new Set<string>();
     for (let commits = 1; commits <= 6; commits++) {
       const scene = await withManyRecords();
@@ -156,7 +156,7 @@ for (const who of ["manager", "worker"] as const)
           resolve(host.kill());
         });
       });
-      host.node.restore(backup, {}).catch(() => {}); // its daemon dies
+      host.node.restore(backup, {}).catch(() => {}); // killed midway
       await cluster.during(killed);
       await cluster.during(host.start());
       await cluster.time.run(15_000);
@@ -175,7 +175,7 @@ for (const who of ["manager", "worker"] as const)
     assert.equal(outcomes.size, 2);
   });
 
-test("large records make small pieces, and no backup ends well that a restore would refuse for its size", async () => {
+test("limits chunks by byte size and fails a backup that would be too large to restore", async () => {
   const store = new MemoryStore();
   await writeInPieces(
     store,
@@ -191,7 +191,7 @@ test("large records make small pieces, and no backup ends well that a restore wo
     await assert.rejects(backupOf(store, [], most), /too large for a backup/);
 });
 
-test("a manager with a damaged task starts, says so, refuses a backup with that task, and takes a good one", async () => {
+test("a manager with a corrupt task record starts, reports it, and can be restored only from a valid backup", async () => {
   const scene = await ServiceScene.create(1);
   const { cluster } = scene;
   const host = scene.host(1);
@@ -209,7 +209,7 @@ test("a manager with a damaged task starts, says so, refuses a backup with that 
   assert.deepEqual(host.failingJobs(), []);
 });
 
-test("the leader's jobs begin when a damaged task has gone", async () => {
+test("leader jobs recover once a corrupt task record is deleted", async () => {
   const scene = await ServiceScene.create(1);
   const host = scene.host(1);
   const key = `${taskTable.folder}waiting/damaged`;
@@ -223,7 +223,7 @@ test("the leader's jobs begin when a damaged task has gone", async () => {
   assert.deepEqual(host.failingJobs(), []);
 });
 
-test("a host in no cluster erases what a killed restore has left, and a restore takes no such rest", async () => {
+test("discards leftovers of an interrupted restore on the next restore or standalone startup", async () => {
   const { cluster, backup, heir } = await withoutManager(1, 0);
   const rest = [{ key: "manager-2/rest", value: "secret" }];
   await writeInPieces(heir.store, rest);

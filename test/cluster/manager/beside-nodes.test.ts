@@ -1,4 +1,5 @@
-// The rule: an automatic subnet avoids what each node uses, unless workers claim so much that no subnet is left.
+// Automatic subnet allocation avoids every node's prefixes, unless workers claim so many that no subnet is
+// left.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { besideNodes } from "../../../src/cluster/manager/beside-nodes.ts";
@@ -6,7 +7,7 @@ import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { overlaps, parseAddress, parsePrefix, WeftError } from "../../../src/core/index.ts";
 import { parseAddressPools } from "../../../src/ipam/index.ts";
 
-/** What matters of a node. A prefix that ends with ">" is a route. */
+/** Builds a minimal node record. A trailing ">" marks a routed prefix. */
 function node(
   hostname: string,
   role: NodeRecord["role"],
@@ -27,7 +28,7 @@ function node(
   return part as NodeRecord; // besideNodes() reads no other field
 }
 
-/** Chooses one of the four subnets of 10.0.0.0/22, of which other networks have the first `held`. */
+/** Picks one of the four /24s in 10.0.0.0/22. The first `held` are already allocated. */
 function choose(nodes: readonly NodeRecord[], held = 0): string {
   const pools = parseAddressPools([{ base: "10.0.0.0/22", size: 24 }])[4];
   const subnets = [0, 1, 2, 3].slice(held).map((third) => parsePrefix(`10.0.${third}.0/24`));
@@ -38,18 +39,18 @@ function choose(nodes: readonly NodeRecord[], held = 0): string {
   });
 }
 
-test("a subnet avoids each node's prefixes, routes, address and tunnel address", () => {
+test("avoids each node's prefixes, routes, address and VTEP address", () => {
   const boss = node("boss", "manager", ["10.0.0.2/32"]);
   assert.equal(choose([boss, node("a", "worker", ["10.0.1.128/25>"])]), "10.0.2.0/24");
   assert.equal(choose([boss, node("a", "worker", [], "10.0.1.1", "10.0.2.1")]), "10.0.3.0/24");
 });
 
-test("only the worker that blocks the most is passed over when nothing is left", () => {
+test("when the pool is exhausted, ignores only the worker that blocks the most subnets", () => {
   const nodes = [node("honest", "worker", ["10.0.0.2/32"]), node("liar", "worker", ["10.0.0.0/22"])];
   assert.equal(choose(nodes), "10.0.1.0/24");
 });
 
-test("a manager always counts, and so does a worker that blocks only half of the pools", () => {
+test("never ignores the prefixes of a manager, or of a worker that blocks only half the pool", () => {
   const boss = node("boss", "manager", ["10.0.0.0/22"]);
   assert.throws(
     () => choose([node("a", "worker", ["10.0.0.2/32"]), boss]),

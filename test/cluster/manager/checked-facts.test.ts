@@ -13,7 +13,7 @@ const wireguardSubnet = parsePrefix("198.19.0.0/16");
 const fabric = { wireguardSubnet, dataPort: 4789, gossipPort: 7946 };
 const keyOf = (number: number) => Buffer.alloc(32, number).toString("base64");
 
-/** All these nodes are behind NATs, and have the same address there. */
+/** Builds node info for a node behind NAT. By default, all of them share one private address. */
 function hidden(number: number, fields: Partial<NodeFacts> = {}, Addresses = ["192.168.1.2"]): NodeFacts {
   const Wireguard = { Key: keyOf(number), Port: 51820, Addresses };
   return {
@@ -26,7 +26,7 @@ function hidden(number: number, fields: Partial<NodeFacts> = {}, Addresses = ["1
   };
 }
 
-/** Returns a manager with `count` nodes. The first one is the manager. */
+/** Creates a cluster of `count` nodes. The first is the manager. */
 async function withNodes(count: number, usesWireguard = true) {
   const manager = new Manager(new MemoryStore(), systemClock, systemRandom, []);
   await manager.create({
@@ -51,7 +51,7 @@ async function withNodes(count: number, usesWireguard = true) {
   };
 }
 
-test("with WireGuard, a node's addresses follow from its number, and its own ones may be anybody's", async () => {
+test("with WireGuard, derives tunnel addresses from the node number and allows duplicate host addresses", async () => {
   const { manager, add, node } = await withNodes(2);
   await add(hidden(3, { Address: "2001:db8::3" }, ["2001:db8::3"]));
   assert.deepEqual(
@@ -68,7 +68,7 @@ test("with WireGuard, a node's addresses follow from its number, and its own one
   assert.match(await manager.authority.rotateToken("worker"), /-wg$/);
 });
 
-test("a node cannot take a key, hide the tunnel's subnet, or lead others to an address that is not outside", async () => {
+test("rejects another node's WireGuard key, overlap with the tunnel subnet, and invalid endpoints", async () => {
   const { manager, add, idOf } = await withNodes(2);
   const rows: readonly (readonly [NodeFacts, RegExp])[] = [
     [facts(3), /end with -wg: copy the whole token/],
@@ -92,7 +92,7 @@ test("a node cannot take a key, hide the tunnel's subnet, or lead others to an a
   assert.throws(() => asNumber(4095), { code: "CLUSTER_FULL" });
 });
 
-test("a key has only one spelling", () => {
+test("accepts only the canonical base64 encoding of a key", () => {
   const withKey = (Key: string) =>
     NodeFacts.safeParse({ ...facts(1), Wireguard: { Key, Port: 1, Addresses: [] } }).success;
   assert.deepEqual(
@@ -101,13 +101,13 @@ test("a key has only one spelling", () => {
   );
 });
 
-test("the tunnel's subnet is an IPv4 subnet of /16 that other machines can use", () => {
+test("the WireGuard subnet must be a routable IPv4 /16", () => {
   assert.equal(parseWireguardSubnet("10.250.0.0/16"), "10.250.0.0/16");
   for (const text of ["10.0.0.0/8", "10.0.0.0/17", "fd00::/16", "127.0.0.0/16", "239.0.0.0/16"])
     assert.throws(() => parseWireguardSubnet(text), { code: "INVALID_OPTION" });
 });
 
-test("a user marks up to 13 relays beside the manager, and only with WireGuard", async () => {
+test("allows up to 13 relays besides the manager, and only with WireGuard", async () => {
   const { manager, idOf, node } = await withNodes(15);
   const mark = (number: number, isRelay = true) => manager.updateNode(idOf(number), { isRelay });
   for (let number = 2; number <= 14; number++) await mark(number);
@@ -130,7 +130,7 @@ test("a user marks up to 13 relays beside the manager, and only with WireGuard",
   );
 });
 
-test("a restore on a new host replaces the manager with its address, and no worker behind another NAT", async () => {
+test("restoring on a new host removes the manager at that address, but not a NATed worker that shares it", async () => {
   const { manager } = await withNodes(2);
   await removeNodesAt(manager, ["192.168.1.2"]);
   assert.deepEqual(
@@ -139,7 +139,7 @@ test("a restore on a new host replaces the manager with its address, and no work
   );
 });
 
-test("WireGuard and its probes share no port with another part of weft", () => {
+test("rejects WireGuard and probe ports that conflict with other weft ports", () => {
   const check = (Port: number, ports = {}) =>
     checkedFacts(hidden(1, { Wireguard: { Key: keyOf(1), Port, Addresses: [] } }), {
       node: { number: 1 },

@@ -1,4 +1,5 @@
-// The rule: one identity has one host. The one that runs keeps it, and a copy is told how to become a new node.
+// A node identity belongs to one host. The running host keeps it, and a clone gets an error explaining how to
+// rejoin as a new node.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +13,7 @@ import { memoryConnection } from "../node/memory-connection.ts";
 import { ServiceScene } from "../node/service-scene.ts";
 import { natAt } from "../wireguard/memory-wireguard.ts";
 
-/** Starts a new host with a copy of another one's store. */
+/** Starts a new host from a copy of another host's store. */
 async function copyOf({ cluster }: ServiceScene, original: MemoryHost): Promise<MemoryHost> {
   const copy = new MemoryHost(cluster, cluster.hosts.length + 1);
   cluster.hosts.push(copy);
@@ -35,7 +36,7 @@ for (const [what, managers, number] of [
   ["the only manager", 1, 1],
   ["one of three managers", 3, 2],
 ] as const)
-  test(`the copy of ${what} is refused, the original goes on, and the copy can become a new node`, async () => {
+  test(`rejects a clone of ${what} without disrupting the original, and lets it rejoin as a new node`, async () => {
     const scene = await ServiceScene.create(3, managers);
     const { cluster } = scene;
     await scene.serve("web", { Replicas: 3 });
@@ -64,7 +65,7 @@ for (const [what, managers, number] of [
     assert.deepEqual(scene.tasks().slice(0, 3), tasks);
   });
 
-test("a copy behind the same NAT is refused too", async () => {
+test("rejects a clone behind the same NAT", async () => {
   const scene = await ServiceScene.create();
   const { cluster } = scene;
   const nat = natAt(1);
@@ -78,7 +79,7 @@ test("a copy behind the same NAT is refused too", async () => {
   assert.deepEqual([scene.statusOf(3), scene.host(3).failingJobs()], ["ready", []]);
 });
 
-test("a copy that leaves at once does not take the original out of the cluster", async () => {
+test("a clone that leaves immediately does not remove the original from the cluster", async () => {
   const scene = await ServiceScene.create();
   await scene.pass(2);
   const copy = await copyOf(scene, scene.host(3));
@@ -88,7 +89,7 @@ test("a copy that leaves at once does not take the original out of the cluster",
 });
 
 for (const end of ["powerOff", "stop"] as const)
-  test(`a node that moves to another machine after a ${end} is no copy`, async () => {
+  test(`a node migrated to another machine after a ${end} is not treated as a clone`, async () => {
     const scene = await ServiceScene.create();
     await scene.pass(2);
     await scene.host(3)[end]();
@@ -103,7 +104,7 @@ for (const end of ["powerOff", "stop"] as const)
     assert.deepEqual(moved.failingJobs(), []);
   });
 
-test("a refused copy does not speak for the node while the original's daemon restarts", async () => {
+test("a rejected clone cannot take over while the original's daemon restarts", async () => {
   const scene = await ServiceScene.create();
   await scene.pass(2);
   const copy = await copyOf(scene, scene.host(3));
@@ -117,7 +118,7 @@ test("a refused copy does not speak for the node while the original's daemon res
 });
 
 for (const restarts of [1, 2])
-  test(`late heartbeats of a daemon do not make a copy of its successor number ${restarts}`, async () => {
+  test(`delayed heartbeats from an old daemon do not trigger clone detection (restarts: ${restarts})`, async () => {
     const scene = await ServiceScene.create();
     const [{ cluster }, host] = [scene, scene.host(3)];
     await scene.pass(2);
@@ -137,7 +138,7 @@ for (const restarts of [1, 2])
     }
     const late = { Run: newId(cluster.random), KeysRevision: 0, CasRevision: 0, Released: [], Hindrance: "" };
     for (let sent = 0; sent < 3; sent++) {
-      await cluster.during(ofFormerDaemon.call(managerRoutes.heartbeat, late).catch(() => {})); // nobody reads the answer
+      await cluster.during(ofFormerDaemon.call(managerRoutes.heartbeat, late).catch(() => {})); // the response is ignored
       await scene.pass(5);
     }
     assert.deepEqual([scene.statusOf(3), host.failingJobs()], ["ready", []]);

@@ -13,10 +13,10 @@ import { facts, isRemoved } from "./manager-fixture.ts";
 
 const nodes = 10;
 const addressesOfNode = 10;
-/** After how many answers the manager is killed. */
+/** The response counts at which the manager is killed. */
 const kills = [20, 50, 80];
 
-test("a manager that is killed three times among 100 allocations gives no address twice and loses none", {
+test("no address is duplicated or leaked when the manager is killed three times during 100 allocations", {
   timeout: 120_000,
 }, async (t) => {
   const path = temporaryFolder(t);
@@ -55,7 +55,7 @@ test("a manager that is killed three times among 100 allocations gives no addres
     let held: readonly string[] = [];
     let revision = 0;
     while (held.length < addressesOfNode) {
-      t.signal.throwIfAborted(); // after a failure, no manager ever answers again
+      t.signal.throwIfAborted(); // stop retrying once the test has failed
       const client = new ManagerClient(await address, credentials, isRemoved);
       const needed = { Chosen: [], Count: 1, Recall: false };
       const request = { Subnet: String(subnet), Kept: [...held], ...needed, Revision: revision };
@@ -76,7 +76,7 @@ test("a manager that is killed three times among 100 allocations gives no addres
     }
     return held;
   };
-  // All nodes join first, because a kill would end a join that is under way.
+  // Join all nodes first, because killing the manager would abort an in-flight join.
   const join = async (number: number) => joinCluster(await address, token, facts(number));
   const members = await Promise.all(Array.from({ length: nodes }, (_, i) => join(i + 1)));
   const held = (await Promise.all(members.map(allocate))).flat();

@@ -7,7 +7,7 @@ const id = "f3d464254d92".padEnd(64, "0") as Id; // 64 hexadecimal digits
 const honest = { id, hostname: "node2" };
 const liar = (hostname: string) => ({ id: "1".repeat(64) as Id, hostname }); // as above
 
-test("no host name takes the place of another node's id", () => {
+test("a hostname cannot shadow another node's ID", () => {
   for (const reference of [id, id.slice(0, 12), id.slice(0, 20)])
     assert.equal(findNode([liar(reference), honest], reference), honest);
   for (const reference of ["f3d4", id.slice(0, 11), "node2"])

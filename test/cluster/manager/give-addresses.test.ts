@@ -41,10 +41,10 @@ async function network() {
 
 const whole = Array.from({ length: 254 }, (_, i) => `10.0.0.${i + 1}`);
 
-test("a worker gets half of a subnet however it asks, and one more address for each of its tasks", async () => {
+test("limits a worker to half of a subnet plus one address per task", async () => {
   const { manager, boss, worker, ask } = await network();
   assert.equal(await ask(worker, { Kept: whole }), 128);
-  assert.equal(await ask(worker, { Kept: whole.toReversed() }), 128, "with an old revision");
+  assert.equal(await ask(worker, { Kept: whole.toReversed() }), 128, "with a stale revision");
   for (const more of [{ Chosen: ["10.0.0.250"] }, { Kept: whole, Count: 1 }])
     await assert.rejects(ask(worker, more), {
       code: "QUOTA_EXCEEDED",
@@ -58,7 +58,7 @@ test("a worker gets half of a subnet however it asks, and one more address for e
     .orchestratorJob(new AbortController().signal)
     .run({ runAgainIn: () => {} });
   assert.equal(await ask(worker, { Kept: whole }), 130);
-  assert.equal(await ask(boss, { Kept: whole }), 124, "a manager may have the rest");
+  assert.equal(await ask(boss, { Kept: whole }), 124, "a manager can allocate the rest");
   await assert.rejects(
     ask(boss, { Kept: whole, Count: 1 }),
     /no free address: node host2 has the most, 130$/,
@@ -71,10 +71,10 @@ test("a worker gets half of a subnet however it asks, and one more address for e
     Tasks: own.map(({ id }) => ({ Task: id, State: "shutdown", Message: "" })),
   });
   assert.equal(await ask(worker, { Kept: whole.slice(0, 100), Revision: 3 }), 100);
-  assert.equal(await ask(worker, { Kept: whole }), 128, "tasks that have ended do not count");
+  assert.equal(await ask(worker, { Kept: whole }), 128, "stopped tasks do not count");
 });
 
-test("no node has more than 2048 addresses of a large subnet, also with an old revision", async () => {
+test("limits a node to 2048 addresses in a large subnet, even with a stale revision", async () => {
   const { worker, ask } = await network();
   for (const round of [1, 2]) {
     const Kept = Array.from({ length: 2048 }, (_, i) => `fd00::${round}:${i.toString(16)}`);
@@ -82,7 +82,7 @@ test("no node has more than 2048 addresses of a large subnet, also with an old r
   }
 });
 
-test("the other nodes give back their addresses only for a node that may ask for it", async () => {
+test("reclaims addresses from other nodes only if the requester is allowed to trigger that", async () => {
   const { manager, boss, worker, ask } = await network();
   await ask(boss, { Kept: whole });
   for (const mayRecall of [false, true]) {

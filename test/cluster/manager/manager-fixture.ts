@@ -11,22 +11,22 @@ import { MemoryStore } from "../../../src/store/index.ts";
 import type { TestNetns } from "../../netns-fixture.ts";
 import { newNode } from "../identity/cluster-fixture.ts";
 
-/** A manager with its server. */
+/** A manager and its running server. */
 export interface TestManager {
   readonly manager: Manager;
   readonly store: MemoryStore;
   readonly ca: CertificateAuthority;
   readonly server: TlsServer;
   readonly address: ManagerAddress;
-  /** What the server logged, except requests. */
+  /** Server log messages, excluding the request log. */
   readonly log: string[];
-  /** Starts another manager with the same store, at another port. It replaces the first one. */
+  /** Replaces the manager with a new one that uses the same store and a different port. */
   restart(): Promise<TestManager>;
 }
 
 export const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
 
-/** What the number-th node says about itself. */
+/** Returns the node info for the test node with this number. */
 export const facts = (number: number) => ({
   Hostname: `host${number}`,
   Version: "1",
@@ -37,7 +37,7 @@ export const facts = (number: number) => ({
   Subnets: ["192.0.2.0/24"],
 });
 
-/** Runs `work` with the manager of a new cluster, then closes its server. The server listens in the namespace `netns`. */
+/** Runs `work` against a new cluster's manager, listening in `netns`, then closes the server. */
 export async function withManager(
   work: (manager: TestManager) => Promise<void>,
   options: Partial<ManagerServerOptions> = {},
@@ -84,7 +84,7 @@ export async function withManager(
   }
 }
 
-/** Lets the number-th node join, and returns its client. */
+/** Joins a worker to the cluster and returns its membership and client. */
 export async function join({ manager, address }: TestManager, number: number) {
   const membership = await joinCluster(address, manager.authority.joinToken("worker"), facts(number));
   return { ...membership, client: new ManagerClient(address, membership.credentials, isRemoved) };
@@ -92,7 +92,7 @@ export async function join({ manager, address }: TestManager, number: number) {
 
 export const isRemoved = (_id: Id) => false;
 
-/** The heartbeat of a node that is well. */
+/** A heartbeat from a healthy node. */
 export const heartbeat = {
   Run: newId(systemRandom),
   KeysRevision: 0,

@@ -11,13 +11,13 @@ import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager
 
 const hour = 3_600_000;
 
-/** Returns a function that waits for the next message of a manager. */
+/** Opens the record stream and returns a function that waits for the next message. */
 function follow(client: ManagerClient, signal = new AbortController().signal): () => Promise<RecordChanges> {
   const changes = client.records(signal)[Symbol.asyncIterator]();
-  return async () => ((await changes.next()) as IteratorYieldResult<RecordChanges>).value; // it does not end
+  return async () => ((await changes.next()) as IteratorYieldResult<RecordChanges>).value; // endless stream
 }
 
-test("nodes join by a token, follow the records, and get addresses that no other node has", () =>
+test("nodes join with a token, stream records and get unique addresses", () =>
   withManager(async (server) => {
     const { manager } = server;
     const one = await join(server, 1);
@@ -28,7 +28,7 @@ test("nodes join by a token, follow the records, and get addresses that no other
     const next = follow(one.client, stop.signal);
     const all = await next();
     assert.equal(all.Complete, true);
-    // Neither the CA's key nor the tokens leave the managers.
+    // The CA key and join tokens are never sent to workers.
     assert.deepEqual(
       Object.keys(all.Records).sort(),
       ["fabric/settings", `nodes/${one.node}`, `nodes/${two.node}`].sort(),
@@ -54,8 +54,8 @@ test("nodes join by a token, follow the records, and get addresses that no other
     assert.ok(assigned.delete(`subscriptions/${one.node}/${id}`));
     assert.ok([...assigned].every((key) => key.startsWith(`assigned/${id}/`)));
 
-    await two.client.call(managerRoutes.update, facts(2)); // nothing new, so nobody is told
-    await two.client.call(managerRoutes.heartbeat, { ...heartbeat, KeysRevision: 1 }); // only the managers need to know
+    await two.client.call(managerRoutes.update, facts(2)); // unchanged, so not published
+    await two.client.call(managerRoutes.heartbeat, { ...heartbeat, KeysRevision: 1 }); // not published to workers
     await two.client.call(managerRoutes.update, { ...facts(2), Address: "192.0.2.22" });
     assert.deepEqual(Object.keys((await next()).Records), [`nodes/${two.node}`]);
     for (const [i, { client }] of [one, two].entries())
@@ -72,7 +72,7 @@ test("nodes join by a token, follow the records, and get addresses that no other
     stop.abort();
   }));
 
-test("a removed node is cut off and refused, also by a new manager, and its addresses become free", () =>
+test("disconnects a removed node, frees its addresses, and rejects it even after a manager restart", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials, client } = await join(server, 1);
@@ -82,7 +82,7 @@ test("a removed node is cut off and refused, also by a new manager, and its addr
     const next = follow(client);
     await next();
     await manager.removeNode(node);
-    assert.equal(await next(), undefined); // the stream has ended
+    assert.equal(await next(), undefined); // the stream is closed
     await assert.rejects(client.call(managerRoutes.update, facts(1)), { code: "NODE_REMOVED" });
     const { request: signingRequest } = await createSigningRequest();
     await assert.rejects(client.call(managerRoutes.renew, { SigningRequest: signingRequest }), {
@@ -98,7 +98,7 @@ test("a removed node is cut off and refused, also by a new manager, and its addr
     assert.equal(given.Addresses.length, 2);
   }));
 
-test("all nodes learn which managers were removed, and so can refuse them", () =>
+test("publishes removed managers so that nodes can reject them", () =>
   withManager(async (server) => {
     const { address, manager } = server;
     const former = await joinCluster(address, manager.authority.joinToken("manager"), facts(1));
@@ -111,23 +111,23 @@ test("all nodes learn which managers were removed, and so can refuse them", () =
     assert.equal((await follow(client)()).Records[`removed-managers/${former.node}`], true);
   }));
 
-test("a replaced token is refused, and so is every request of a machine that has not joined", () =>
+test("rejects a rotated token, and requests from a host that has not joined", () =>
   withManager(async (server) => {
     const { address, manager } = server;
     const token = manager.authority.joinToken("worker");
     const { request } = await createSigningRequest();
-    const early = manager.authority.join(token, { SigningRequest: request, Node: facts(1) }); // is not ready in time
+    const early = manager.authority.join(token, { SigningRequest: request, Node: facts(1) }); // races with rotation
     await manager.authority.rotateToken("worker");
     await assert.rejects(early, { code: "JOIN_TOKEN_REJECTED" });
     await assert.rejects(joinCluster(address, token, facts(1)), { code: "JOIN_TOKEN_REJECTED" });
     const { credentials } = await join(server, 1);
     const { ca } = credentials;
-    const stranger = new ManagerClient(address, { ca } as typeof credentials, isRemoved); // it has no certificate
+    const stranger = new ManagerClient(address, { ca } as typeof credentials, isRemoved); // no client certificate
     await assert.rejects(stranger.call(managerRoutes.update, facts(1)), { code: "CERTIFICATE_REJECTED" });
     await assert.rejects(follow(stranger)(), { code: "CERTIFICATE_REJECTED" });
   }));
 
-test("a manager says so if another program has its port", () =>
+test("reports PORT_IN_USE when the manager port is taken", () =>
   withManager(({ address }) =>
     assert.rejects(
       withManager(async () => {}, address),
@@ -135,7 +135,7 @@ test("a manager says so if another program has its port", () =>
     ),
   ));
 
-test("a manager uses its renewed certificate, and open connections stay", () =>
+test("a manager serves its renewed certificate without dropping open connections", () =>
   withManager(async (server) => {
     const { manager, address, ca } = server;
     const { client } = await join(server, 1);
@@ -149,7 +149,7 @@ test("a manager uses its renewed certificate, and open connections stay", () =>
     assert.equal((await next()).Complete, false);
   }));
 
-test("a worker gets no certificate for etcd, and the refusal is logged", () =>
+test("rejects and logs a worker's request for an etcd certificate", () =>
   withManager(async (server) => {
     const { client } = await join(server, 1);
     await assert.rejects(
@@ -162,7 +162,7 @@ test("a worker gets no certificate for etcd, and the refusal is logged", () =>
     await assert.rejects(client.call(managerRoutes.copyProgress, { Revision: 1 }), { code: "NOT_A_MANAGER" });
   }));
 
-test("settings change what comes later: the subnets of new networks and the lifetime of new certificates", () =>
+test("updated address pools and certificate expiry apply to new networks and certificates", () =>
   withManager(async (server) => {
     const { manager } = server;
     const before = manager.info();
@@ -190,7 +190,7 @@ test("settings change what comes later: the subnets of new networks and the life
     assert.deepEqual(manager.info(), now);
   }));
 
-test("what a node says and what users set about it do not replace each other", () =>
+test("node-reported info and operator updates do not overwrite each other", () =>
   withManager(async ({ manager, ...server }) => {
     const { node, client } = await join({ manager, ...server }, 1);
     await Promise.all([
@@ -210,9 +210,9 @@ test("what a node says and what users set about it do not replace each other", (
     await assert.rejects(manager.updateNode(unknown, {}), { code: "NODE_REMOVED" });
   }));
 
-test("a manager and a node of neighbouring versions understand each other", () =>
+test("accepts joins from nodes one version older or newer", () =>
   withManager(async ({ manager, address }) => {
-    // An older node does not say its version, and a newer one says more than this manager knows.
+    // An older node omits its version, and a newer one sends fields this manager does not know.
     const { Version: _, ...older } = facts(1);
     const newer = { ...facts(2), Version: "9", Colour: "blue", Role: "manager" };
     for (const node of [older as NodeFacts, newer])

@@ -1,7 +1,7 @@
 import type { NodeRecord } from "../../../src/cluster/index.ts";
 import { type Id, parseAddress } from "../../../src/core/index.ts";
 
-/** Returns the record of a worker, with the fields that matter to a test. */
+/** Builds a worker's node record, with optional overrides. */
 export function nodeRecord(id: Id, fields: Partial<NodeRecord> = {}): NodeRecord {
   const address = parseAddress("192.0.2.1");
   const names = { hostname: "host1", version: "", labels: {} };

@@ -17,7 +17,7 @@ import { heartbeat } from "./manager-fixture.ts";
 
 const node = newId(systemRandom);
 
-/** Returns a store with what is known about the node. An empty text stands for nothing. */
+/** Returns a store with the node's status records. An empty string means unset. */
 async function storeWith(Hindrance: string, Reason = "", silence = ""): Promise<MemoryStore> {
   const store = new MemoryStore();
   await store.transact((transaction) => {
@@ -34,7 +34,7 @@ async function storeWith(Hindrance: string, Reason = "", silence = ""): Promise<
   return store;
 }
 
-test("a node's state follows from its last heartbeat, its goodbye and its silence, the gravest first", async () => {
+test("derives node state from the heartbeat, shutdown notice and liveness records, most severe first", async () => {
   for (const [hindrance, goodbye, silence, state, reason] of [
     ["", "", "", "ready", /^$/],
     ["disk full", "", "", "unready", /^disk full$/],
@@ -51,7 +51,7 @@ test("a node's state follows from its last heartbeat, its goodbye and its silenc
   }
 });
 
-test("a heartbeat costs a transaction only if it changes a record", async () => {
+test("a heartbeat needs a transaction only if it changes a record", async () => {
   const nextRun = { Run: newId(systemRandom) };
   for (const [goodbye, change, expected] of [
     ["", {}, false],
@@ -69,7 +69,7 @@ test("a heartbeat costs a transaction only if it changes a record", async () => 
     );
 });
 
-test("the keys of a node's status are all that is recorded about it", async () => {
+test("statusTables covers every status record stored for a node", async () => {
   const store = await storeWith("disk full", "restart", "down");
   assert.deepEqual(
     [...store.range("")].map(({ key }) => key).sort(),

@@ -9,12 +9,12 @@ import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { facts, heartbeat } from "./manager-fixture.ts";
 
-/** What a node does: it sends heartbeats to this or another manager, or its host answers probes in some way. */
+/** Simulated node behavior: where it sends heartbeats, or else how its host responds to probes. */
 type Doing = "beats" | "beats elsewhere" | "accepts" | "refuses" | "nothing";
 
 const { request: SigningRequest } = await createSigningRequest();
 
-/** Returns a manager with two workers, all of which have just sent a heartbeat. */
+/** Creates a manager with two workers that have just sent heartbeats. */
 async function watched() {
   let now = 0;
   const manager = new Manager(new MemoryStore(), { ...systemClock, monotonic: () => now }, systemRandom, [
@@ -36,7 +36,7 @@ async function watched() {
     const what = node && doing.get(node.id);
     return what === "accepts" || what === "refuses" ? results[what] : "silent";
   });
-  /** Lets seconds pass, and returns the first worker's state. */
+  /** Advances time and returns the first worker's state. */
   const pass = async (seconds: number, first: Doing, second: Doing = "beats", leadership = {}) => {
     doing.set(one, first).set(other, second);
     for (const end = now + seconds * 1000; now < end; ) {
@@ -63,8 +63,8 @@ async function watched() {
   };
 }
 
-test("a silent node's state follows from its goodbye and from what its host answers", async () => {
-  // The states after 8 s, 9 s, 300 s and 301 s.
+test("the state of a node that misses heartbeats depends on its shutdown notice and probe results", async () => {
+  // Expected states after 8 s, 9 s, 300 s and 301 s.
   const cases = [
     [undefined, "beats elsewhere", "ready ready ready ready"],
     [undefined, "accepts", "ready disconnected disconnected down"],
@@ -87,7 +87,7 @@ test("a silent node's state follows from its goodbye and from what its host answ
   }
 });
 
-test("a daemon that ends right after a cut gets a whole timeout", async () => {
+test("a daemon that exits right after a partition still gets the full timeout", async () => {
   for (const cutSeconds of [1, 3, 5, 7]) {
     const { pass } = await watched();
     await pass(cutSeconds, "nothing");
@@ -96,7 +96,7 @@ test("a daemon that ends right after a cut gets a whole timeout", async () => {
   }
 });
 
-test("a late heartbeat does not undo a goodbye, and the next run's first one may come to another manager", async () => {
+test("a shutdown notice is cleared by the restarted daemon's heartbeat, but not by a delayed one", async () => {
   const { pass, goodbye, beat } = await watched();
   await goodbye("restart");
   await beat(true);
@@ -105,13 +105,13 @@ test("a late heartbeat does not undo a goodbye, and the next run's first one may
   assert.equal(await pass(2, "refuses"), "unready");
 });
 
-test("a manager that hears nobody doubts itself, until the grace is over", async () => {
+test("a manager that reaches no nodes waits for the grace period before marking them down", async () => {
   const { pass } = await watched();
   assert.equal(await pass(200, "nothing", "nothing"), "disconnected?");
   assert.equal(
     await pass(7, "nothing"),
     "disconnected?",
-    "the others get their whole time after the first one is back",
+    "other nodes get a full timeout after the first one reconnects",
   );
   assert.equal(await pass(2, "nothing"), "down");
   await pass(1, "beats");
@@ -120,28 +120,28 @@ test("a manager that hears nobody doubts itself, until the grace is over", async
   assert.equal(
     await pass(13, "nothing", "refuses"),
     "down",
-    "a kernel that answers shows that the manager is not cut off",
+    "a refused connection proves that the manager is not partitioned",
   );
 });
 
-test("a manager that stood still, had no quorum or does not lead takes no node for dead", async () => {
+test("a manager marks no nodes down after a stall, without quorum, or as a follower", async () => {
   const { pass, stall } = await watched();
   stall(20);
   assert.equal(await pass(8, "nothing"), "ready");
   assert.equal(await pass(30, "nothing", "beats", { hasQuorum: false, leads: false }), "ready");
   assert.equal(await pass(8, "nothing"), "ready");
   assert.equal(await pass(5, "nothing", "beats", { leads: false }), "ready");
-  assert.equal(await pass(0.5, "nothing"), "down", "a new leader knows how long the node has been silent");
+  assert.equal(await pass(0.5, "nothing"), "down", "failover does not reset the heartbeat timer");
 });
 
-test("the refusals of an earlier silence do not count", async () => {
+test("ignores refused probes from an earlier outage", async () => {
   const { pass } = await watched();
   await pass(7, "refuses");
   await pass(20, "beats");
   assert.equal(await pass(9, "refuses"), "disconnected");
 });
 
-/** Returns a manager with one worker that it hears, and 1,000 whose hosts give `result` to each probe. */
+/** Creates a manager with one healthy worker and 1,000 workers whose probes return `result`. */
 async function crowded(heartbeatTimeout: number, result: ProbeResult) {
   let now = 0;
   const clock = { ...systemClock, monotonic: () => now };
@@ -164,7 +164,7 @@ async function crowded(heartbeatTimeout: number, result: ProbeResult) {
     return result;
   });
   return {
-    /** Looks at the nodes after so many ms. Returns the number of probes. */
+    /** Advances time by `ms`, runs a liveness check, and returns the number of probes sent. */
     look: async (ms: number, { hearsAll = false } = {}) => {
       [now, sent] = [now + ms, 0];
       for (const { id } of hearsAll ? manager.nodes() : [heard]) manager.watch.hear(id);
@@ -183,15 +183,15 @@ for (const [timeout, lookMs, probesOfLook, result, state] of [
   [8000, 500, 250, "refused", "down"],
   [8000, 500, 250, "silent", "down"],
 ] as const)
-  test(`1,000 hosts take turns for probes that are ${result}, with a timeout of ${timeout} ms and a look each ${lookMs} ms`, async () => {
+  test(`probes 1,000 hosts in batches (${result}, timeout ${timeout} ms, interval ${lookMs} ms)`, async () => {
     const { look, states } = await crowded(timeout, result);
-    for (const ms of [0, 500]) await look(ms, { hearsAll: true }); // at its first look, a manager counts as stalled
+    for (const ms of [0, 500]) await look(ms, { hearsAll: true }); // the first check always counts as a stall
     const counts: number[] = [];
     for (let passed = 0; passed < 2 * timeout; passed += lookMs) counts.push(await look(lookMs));
     assert.deepEqual([Math.max(...counts), states()], [probesOfLook, [state]]);
   });
 
-test("no host is down before it has had its turn for a probe", async () => {
+test("does not mark a host down before probing it", async () => {
   const { look, states } = await crowded(3000, "accepted");
   await look(0, { hearsAll: true });
   for (const ms of [1400, 2000]) await look(ms);

@@ -27,13 +27,13 @@ const tables = [
 const idOf = (number: number) => number.toString(16).padStart(64, "0") as Id;
 const [node, other] = [idOf(1), idOf(2)];
 
-/** A manager's streams, and nodes that follow them. */
+/** A manager's record streams with simulated subscribers. */
 class Scene {
   readonly store = new MemoryStore();
   readonly time = new VirtualTime();
   readonly streams = new RecordStreams(this.store, tables, new DaemonLife(this.time).clock);
 
-  /** Follows the records as a node does that has `known`. */
+  /** Subscribes as a node that has already cached the `known` records. */
   follow(id: Id, known: readonly StoreEntry[] = []) {
     const cut = new AbortController();
     const follower = {
@@ -59,7 +59,7 @@ class Scene {
     await this.time.run(0);
   }
 
-  /** Returns what a node should have, by the rules of the audiences. */
+  /** Returns the records a node should have, according to each table's audience. */
   recordsOf(id: Id): Map<string, unknown> {
     const all = [...this.store.range("")];
     const own = all.filter(({ key }) => key.startsWith(`own/${id}/`));
@@ -69,7 +69,7 @@ class Scene {
   }
 }
 
-// A topic may have the id of a node, and must not bring that node's records.
+// A topic ID may equal a node ID. Subscribing to it must not leak that node's records.
 const [topic, name] = [fc.constantFrom(other, idOf(7), idOf(8)), fc.constantFrom("a", "b")];
 const number = fc.option(fc.record({ n: fc.nat(2) }, { noNullPrototype: true }), { nil: undefined });
 const write: fc.Arbitrary<StoreWrite> = fc.oneof(
@@ -81,7 +81,7 @@ const write: fc.Arbitrary<StoreWrite> = fc.oneof(
   }),
 );
 
-test("a node has exactly its records after each change, and after a cut it gets only those that it lacks", async () => {
+test("keeps a node's records in sync and sends only the differences after a reconnect", async () => {
   const steps = fc.array(fc.tuple(fc.array(write, { maxLength: 4 }), fc.boolean()), {
     maxLength: 25,
     size: "max",
@@ -108,7 +108,7 @@ test("a node has exactly its records after each change, and after a cut it gets 
   await fc.assert(property, { seed: 35, numRuns: 200 });
 });
 
-test("a commit is one message to each node that it concerns, and none to the others", async () => {
+test("sends one message per commit, only to affected nodes", async () => {
   const scene = new Scene();
   await scene.write(
     { key: `own/${node}/a`, value: idOf(7) },
@@ -124,10 +124,10 @@ test("a commit is one message to each node that it concerns, and none to the oth
   );
   await scene.write({ key: `own/${node}/a`, value: undefined }, { key: `own/${node}/b`, value: undefined });
   await scene.write({ key: `topics/${idOf(7)}/a`, value: { n: 2 } });
-  assert.equal(first.messages.length, 3, "the node hears of a topic that it has left");
+  assert.equal(first.messages.length, 3, "received an update after unsubscribing");
 });
 
-test("one change reaches a thousand nodes at once, but in several turns, and a row of changes shares messages", async () => {
+test("fans out to 1,000 nodes over several event-loop iterations and coalesces bursts of changes", async () => {
   const scene = new Scene();
   const followers = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at)));
   const having = (n: number) =>
@@ -137,7 +137,7 @@ test("one change reaches a thousand nodes at once, but in several turns, and a r
   };
   await settle();
   await scene.write({ key: "all/a", value: { n: 0 } });
-  assert.ok(having(0) > 0 && having(0) < 500, `${having(0)} messages in one turn`);
+  assert.ok(having(0) > 0 && having(0) < 500, `${having(0)} messages in one iteration`);
   await settle();
   assert.equal(having(0), 1000);
   for (let n = 1; n <= 20; n++) {
@@ -149,7 +149,7 @@ test("one change reaches a thousand nodes at once, but in several turns, and a r
   assert.equal(Math.max(...followers.map(({ messages }) => messages.length)), 5);
 });
 
-test("a node's own record does not wait behind the news for all nodes", async () => {
+test("node-specific updates are not queued behind broadcasts", async () => {
   const scene = new Scene();
   const last = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at))).at(-1) ?? assert.fail();
   const write = async (key: string, value: unknown) => {
@@ -162,7 +162,7 @@ test("a node's own record does not wait behind the news for all nodes", async ()
   assert.deepEqual(last.copies, scene.recordsOf(idOf(999)));
 });
 
-test("a node with many own records does not use up the turns of the other nodes", async () => {
+test("a burst of node-specific updates does not starve other nodes", async () => {
   const scene = new Scene();
   const followers = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at)));
   const write = async (writes: readonly StoreWrite[]) => {
@@ -182,7 +182,7 @@ test("a node with many own records does not use up the turns of the other nodes"
   );
 });
 
-test("the store has no watcher when the last stream has ended", async (t) => {
+test("stops watching the store when the last stream closes", async (t) => {
   const scene = new Scene();
   const unwatch = t.mock.fn();
   t.mock.method(scene.store, "watch", () => unwatch);

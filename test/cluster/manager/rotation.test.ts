@@ -13,7 +13,7 @@ import { facts, heartbeat } from "./manager-fixture.ts";
 
 const [second, hour] = [1000, 3_600_000];
 
-/** Returns a manager with two workers, and a clock that only the test moves. */
+/** Creates a manager with two workers and a manual clock. */
 async function newCluster() {
   const time = { now: Date.now() };
   const store = new MemoryStore();
@@ -28,7 +28,7 @@ async function newCluster() {
   const [one, two] = [await join(1), await join(2)];
   const renew = async (id: Id, source = "") =>
     manager.authority.renew({ id }, (await createSigningRequest()).request, source);
-  /** Records that nodes say that they have the latest keys and CAs. */
+  /** Records heartbeats that acknowledge the latest key and CA revisions. */
   const report = (...nodes: readonly Id[]) =>
     store.transact((transaction) => {
       const { keyring, cas } = fabricIn(transaction);
@@ -58,26 +58,16 @@ const afterAnHour = ({ time, rotation }: Cluster) => {
   return rotation.turnKeys(() => true);
 };
 
-/** Each situation, how long the next step of the keys waits then, in ms, and whether the nodes answer. */
+/** Rows of [scenario, setup, delay in ms before the next rotation step, whether nodes are alive]. */
 const waits = [
-  ["no replacement runs", inTurn(), 12 * hour, true],
-  ["all nodes follow", inTurn(begin, allFollow), 3 * second, true],
-  ["only silent nodes lag", begin, 3 * second, false],
-  ["a node that answers lags", begin, hour, true],
+  ["no rotation is in progress", inTurn(), 12 * hour, true],
+  ["all nodes are in sync", inTurn(begin, allFollow), 3 * second, true],
+  ["only unreachable nodes lag", begin, 3 * second, false],
+  ["a live node lags", begin, hour, true],
+  ["a node lags and another was removed mid-rotation", inTurn(begin, removeOne), 20 * second, true],
+  ["a node lags and a removal triggered the rotation", inTurn(removeOne, afterAnHour), 20 * second, true],
   [
-    "a node lags, and another was removed during the replacement",
-    inTurn(begin, removeOne),
-    20 * second,
-    true,
-  ],
-  [
-    "a node lags, and a removal has caused the replacement",
-    inTurn(removeOne, afterAnHour),
-    20 * second,
-    true,
-  ],
-  [
-    "a node lags, and the keys that a removed node knew are gone",
+    "a node lags and a removed node's keys are already retired",
     inTurn(removeOne, afterAnHour, afterAnHour, afterAnHour, begin),
     hour,
     true,
@@ -85,7 +75,7 @@ const waits = [
 ] as const;
 
 for (const [situation, prepare, waitMs, isAlive] of waits)
-  test(`the keys change after ${waitMs} ms if ${situation}, also on a clock that was set back`, async () => {
+  test(`key rotation advances after ${waitMs} ms when ${situation}, even if the clock goes backward`, async () => {
     for (const direction of [1, -1]) {
       const cluster = await newCluster();
       await prepare(cluster);
@@ -101,13 +91,13 @@ for (const [situation, prepare, waitMs, isAlive] of waits)
     }
   });
 
-test("a node that is removed during a replacement of the keys causes exactly one more", async () => {
+test("removing a node during key rotation triggers exactly one more rotation", async () => {
   const cluster = await newCluster();
   await inTurn(begin, removeOne, ...Array.from({ length: 7 }, () => afterAnHour))(cluster);
   assert.equal(cluster.rotation.keys().keyring.revision, 6);
 });
 
-test("two managers that take the same step take it once, and a second replacement has to wait", async () => {
+test("applies concurrent rotation steps once and rejects overlapping rotations", async () => {
   const cluster = await newCluster();
   const { store, rotation } = cluster;
   const seen = new Set<unknown>();
@@ -121,7 +111,7 @@ test("two managers that take the same step take it once, and a second replacemen
   });
 });
 
-test("each step of the CA waits for all nodes. The tokens change with the signing CA, and the keys after the last step", async () => {
+test("CA rotation waits for all nodes at each step, replaces join tokens, then triggers key rotation", async () => {
   const { store, manager, rotation, one, two, follow } = await newCluster();
   const tokens = new Set([manager.authority.joinToken("worker")]);
   const state = () => {
@@ -154,7 +144,7 @@ test("each step of the CA waits for all nodes. The tokens change with the signin
   );
 });
 
-test("a step of the CA does not forget that a removed node knows the keys", async () => {
+test("CA rotation preserves the key rotation pending from a node removal", async () => {
   const cluster = await newCluster();
   await removeOne(cluster);
   await cluster.rotation.turnCa(true);
@@ -162,10 +152,10 @@ test("a step of the CA does not forget that a removed node knows the keys", asyn
 });
 
 for (const [step, revision] of [
-  ["lets the new CA sign", 1],
+  ["activates the new CA", 1],
   ["drops the old CA", 2],
 ] as const)
-  test(`only a user lets a node that has moved pass the step that ${step}`, async () => {
+  test(`a renewal from a new address needs operator confirmation before rotation ${step}`, async () => {
     const { time, store, manager, rotation, one, two, renew, report, follow } = await newCluster();
     const turn = async () => {
       await Promise.all([report(one), follow(two)]);
@@ -181,7 +171,7 @@ for (const [step, revision] of [
     assert.equal(await turn(), revision + 1);
   });
 
-test("no heartbeat drops the old CA before the node has a certificate of the new one", async () => {
+test("keeps the old CA until every node has a certificate from the new one, regardless of heartbeats", async () => {
   const { store, rotation, one, two, renew, report } = await newCluster();
   await rotation.turnCa(true);
   const step = async () => {
@@ -196,7 +186,7 @@ test("no heartbeat drops the old CA before the node has a certificate of the new
   assert.equal(await step(), 3);
 });
 
-test("a renewal at another address keeps the old CA also if it is recorded just before the step", async () => {
+test("keeps the old CA when a renewal from a new address races with the final rotation step", async () => {
   const cluster = await newCluster();
   const { time, store, rotation, one } = cluster;
   await rotation.turnCa(true);
@@ -217,7 +207,7 @@ test("a renewal at another address keeps the old CA also if it is recorded just 
   assert.equal(clusterIn(store).cas.revision, 2);
 });
 
-test("a renewal is refused if the signing CA changes meanwhile", async () => {
+test("rejects a renewal if the signing CA changes while it is in progress", async () => {
   const cluster = await newCluster();
   const { store, rotation, one, renew } = cluster;
   await rotation.turnCa(true);
@@ -225,7 +215,7 @@ test("a renewal is refused if the signing CA changes meanwhile", async () => {
   const transact = store.transact.bind(store);
   let transactions = 0;
   store.transact = async (work) => {
-    if (++transactions === 2) await rotation.turnCa(); // between the signature and its record
+    if (++transactions === 2) await rotation.turnCa(); // after signing, before the commit
     return transact(work);
   };
   await assert.rejects(renew(one), { code: "KEY_ROTATION_IN_PROGRESS" });

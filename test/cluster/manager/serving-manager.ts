@@ -1,4 +1,4 @@
-// A manager that the crash test kills. It keeps its state in the given folder, and prints where it listens.
+// Manager process for the crash test. Stores its state in the given directory and prints its port.
 
 import { writeSync } from "node:fs";
 import { clusterIn } from "../../../src/cluster/manager/cluster-records.ts";

@@ -12,10 +12,10 @@ import { TestClock } from "../../cnm/deterministic.ts";
 import { withNetns } from "../../netns-fixture.ts";
 import { facts, isRemoved, join, withManager } from "./manager-fixture.ts";
 
-test("a node hears its manager while nothing changes, and gives it up when it falls silent", () =>
+test("a node receives keepalives on an idle stream and times out when they stop", () =>
   withManager(
     async (server) => {
-      const clock = new TestClock(); // a sleep of the client begins after each sign of life
+      const clock = new TestClock(); // each keepalive restarts the client's timer
       const { credentials } = await join(server, 1);
       const client = new ManagerClient(server.address, credentials, isRemoved, clock);
       const changes = client.records(new AbortController().signal)[Symbol.asyncIterator]();
@@ -33,7 +33,7 @@ test("a node hears its manager while nothing changes, and gives it up when it fa
     { silenceMs: 60 },
   ));
 
-test("a manager closes the connection of a node that has vanished without a word", { timeout: 60_000 }, () =>
+test("a manager closes the connection to a node that silently disappears", { timeout: 60_000 }, () =>
   withNetns(1, async ([host]) => {
     host.exec("ip", "link", "set", "lo", "up");
     let close = () => {};
@@ -41,7 +41,7 @@ test("a manager closes the connection of a node that has vanished without a word
       close = resolve;
     });
     const log = {
-      debug: ({ path }: Readonly<Record<string, unknown>>) => path === "/v1/records" && close(), // at its end
+      debug: ({ path }: Readonly<Record<string, unknown>>) => path === "/v1/records" && close(), // on close
       warn: () => {},
       error: () => {},
     };
@@ -61,7 +61,7 @@ test("a manager closes the connection of a node that has vanished without a word
           'POST /v1/records HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 12\r\n\r\n{"Known":""}',
         );
         await once(node, "data");
-        host.exec("ip", "link", "set", "lo", "down"); // now nothing arrives, in either direction
+        host.exec("ip", "link", "set", "lo", "down"); // drops all traffic in both directions
         await closed;
         node.destroy();
       },

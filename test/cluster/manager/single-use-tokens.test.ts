@@ -29,7 +29,7 @@ async function setUp(t: TestContext, options = {}) {
   return { cluster, first, newHost, issue, join };
 }
 
-test("a token admits one node", () =>
+test("a single-use token admits only one node", () =>
   withManager(async ({ manager, address }) => {
     const token = await manager.authority.issueToken("worker", hour);
     await joinCluster(address, token, facts(1));
@@ -75,7 +75,7 @@ test("concurrent joins at three managers admit exactly one node", async (t) => {
 });
 
 for (const options of [{}, { wireguardSubnet: "198.19.0.0/16" }])
-  test(`a worker  never sees a reusable token: ${JSON.stringify(options)}`, async (t) => {
+  test(`a worker never sees a reusable token: ${JSON.stringify(options)}`, async (t) => {
     const { cluster, first, newHost, issue, join } = await setUp(t, options);
     const [host, token] = [await newHost(), await issue()];
     const received: unknown[] = [];
@@ -94,7 +94,7 @@ for (const options of [{}, { wireguardSubnet: "198.19.0.0/16" }])
       );
   });
 
-test("an expired token is refused, and the leader removes it", async (t) => {
+test("rejects an expired token, and the leader deletes it", async (t) => {
   const { cluster, first, issue } = await setUp(t);
   const { authority, store } = first.node.manager;
   const [expired, valid] = [await issue(1000), await issue()];

@@ -1,11 +1,12 @@
-// The rule: no address has two holders, whichever store was replaced by an older one. Where that cannot be prevented, weft names both.
+// An address must never have two owners, even if a store is rolled back to an older snapshot. When a conflict
+// is unavoidable, weft reports both owners.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { replaceEntries } from "../../store/replace-entries.ts";
 import type { MemoryHost } from "./memory-cluster.ts";
 import { front, ServiceScene } from "./service-scene.ts";
 
-/** Returns a cluster with the dual-stack network `app`, and a way to start containers on it. */
+/** Returns a cluster with the dual-stack network `app` and a function to run containers on it. */
 async function withApp() {
   const scene = await ServiceScene.create();
   const subnets = [{ subnet: "10.9.0.0/24" }, { subnet: "fd09::/64" }];
@@ -25,7 +26,7 @@ async function withApp() {
   return { scene, run };
 }
 
-/** Takes a snapshot of a host's store. The returned function restarts the daemon with it. */
+/** Snapshots a host's store. The returned function restarts the daemon from that snapshot. */
 function snapshotOf({ cluster }: ServiceScene, host: MemoryHost): () => Promise<void> {
   const entries = [...host.store.range("")];
   return async () => {
@@ -36,7 +37,7 @@ function snapshotOf({ cluster }: ServiceScene, host: MemoryHost): () => Promise<
 }
 
 for (const pause of [0, 15])
-  test(`${pause} s after its store went back in time, a manager gives out no address that a node has got since`, async () => {
+  test(`a manager allocates no duplicate addresses ${pause} s after its store is rolled back`, async () => {
     const { scene, run } = await withApp();
     const taken = [...(await run(2))];
     const goBack = snapshotOf(scene, scene.host(1));
@@ -49,11 +50,11 @@ for (const pause of [0, 15])
     await scene.pass(10);
     const { controller } = scene.host(2);
     const names = controller.remotes(controller.network("app").id).flatMap((remote) => remote.names);
-    assert.ok(names.includes("box1"), "the newer container has lost its name");
+    assert.ok(names.includes("box1"), "the container created after the snapshot lost its DNS name");
     assert.deepEqual([scene.statusOf(1), scene.statusOf(2), scene.statusOf(3)], ["ready", "ready", "ready"]);
   });
 
-test("a manager that misses a node's report avoids the addresses that the node most likely has", async () => {
+test("a rolled-back manager avoids addresses that an unreachable node probably holds", async () => {
   const { scene, run } = await withApp();
   const goBack = snapshotOf(scene, scene.host(1));
   const taken = [...(await run(3)), ...(await run(3))];
@@ -67,7 +68,7 @@ for (const [field, address] of [
   ["ipv4Address", "10.9.0.77"],
   ["ipv6Address", "fd09::77"],
 ] as const)
-  test(`if ${address} has two holders after all, the node's status names both until one is gone`, async () => {
+  test(`node status reports both owners of duplicate address ${address} until one is removed`, async () => {
     const { scene, run } = await withApp();
     const goBack = snapshotOf(scene, scene.host(1));
     await run(3, { [field]: address });
@@ -90,7 +91,7 @@ for (const [field, address] of [
   });
 
 for (const pause of [0, 1])
-  test(`${pause} s after its store went back in time, a worker uses no spare address that another node has got since`, async () => {
+  test(`a worker does not use reassigned spare addresses ${pause} s after its store is rolled back`, async () => {
     const { scene, run } = await withApp();
     const [first = ""] = await run(2);
     await scene.pass(1);
@@ -103,7 +104,7 @@ for (const pause of [0, 1])
     assert.equal(new Set(taken).size, 2 * 9);
   });
 
-test("a new network avoids the subnets of one that the manager has forgotten, while that has containers", async () => {
+test("a new network avoids the subnets of an in-use network that was lost in a store rollback", async () => {
   const scene = await ServiceScene.create();
   const create = async (name: string) => {
     const { node, controller } = scene.host(1);

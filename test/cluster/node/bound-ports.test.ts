@@ -12,7 +12,7 @@ function serve(scene: ServiceScene, name: string, ...ports: readonly string[]): 
   return scene.serve(name, { Ports: ports.flatMap(publishedPorts), Health: { Args: ["true"], Interval: 1 } });
 }
 
-/** Returns the keys by which a host leads clients to tasks. */
+/** Returns a host's nftables load-balancer keys, as "address protocol port". */
 function entries(scene: ServiceScene, number: number): readonly string[] {
   const objects = scene
     .host(number)
@@ -38,7 +38,7 @@ function giveAddress(scene: ServiceScene, number: number, link: string, address:
   scene.host(number).facts.addresses.set(link, [parseInterfaceAddress(address)]);
 }
 
-test("each node opens a port at its own matching addresses, and follows them", async () => {
+test("each node publishes a port on its matching addresses and tracks address changes", async () => {
   const scene = await ServiceScene.create(2);
   const [one, two] = [scene.host(1).address, scene.host(2).address];
   await serve(scene, "web", "eth0:80:80", `${two}:81:80/udp`, "wg0:82:80");
@@ -51,7 +51,7 @@ test("each node opens a port at its own matching addresses, and follows them", a
   giveAddress(scene, 1, "wg0", "fd00::1/64");
   giveAddress(scene, 1, "eth0", "192.0.2.99/24");
   await scene.pass(10);
-  // The network has no IPv6, so the proxy serves that address.
+  // The network is IPv4-only, so the userland proxy serves the IPv6 address.
   assert.deepEqual(entries(scene, 1), [
     `${addressForProxy(parseAddress("fd00::1"))} tcp 82`,
     "192.0.2.99 tcp 80",
@@ -70,7 +70,7 @@ test("each node opens a port at its own matching addresses, and follows them", a
   assert.deepEqual(traced("127.0.0.1", 80), [0, undefined]);
 });
 
-test("if two interfaces have one address, the first service keeps the port there", async () => {
+test("when two interfaces share an address, the service that bound the port first keeps it", async () => {
   const scene = await ServiceScene.create(1);
   const { address, controller } = scene.host(1);
   await serve(scene, "late", "wg0:80:80");
@@ -88,7 +88,7 @@ test("if two interfaces have one address, the first service keeps the port there
   assert.deepEqual([holders(), warnings(scene)], [["late"], []]);
 });
 
-test("a task gets a port of mode host at its node's address, and does not start without one", async () => {
+test("binds a host-mode port to the matching node address, and fails the task if none matches", async () => {
   const scene = await ServiceScene.create(1);
   const { address, controller } = scene.host(1);
   await serve(scene, "web", "published=80,target=80,mode=host,host-ip=eth0");

@@ -15,17 +15,17 @@ const lan = {
   IPAM: { Config: [wire] },
 } as const;
 
-/** Returns the operations on a host's networks. */
+/** Returns a host's network API and a helper that creates networks. */
 function networksOn(scene: ServiceScene, number: number) {
   const { controller, node } = scene.host(number);
   const parts: Partial<HostNetworksInit> = { controller, cluster: node.networks, emit: () => {} };
-  const networks = new HostNetworks(parts as HostNetworksInit); // these tests ask nothing about containers
+  const networks = new HostNetworks(parts as HostNetworksInit); // container dependencies are unused here
   const create = (request: unknown) =>
     scene.cluster.during(networks.createNetwork(NetworkCreate.parse(request)));
   return { networks, create };
 }
 
-/** Gives a host the link `ethNUMBER`, and a configuration network with it. */
+/** Adds the link `eth<number>` to a host, plus a config-only network that uses it as parent. */
 async function equip(
   scene: ServiceScene,
   number: number,
@@ -48,7 +48,7 @@ async function equip(
   });
 }
 
-test("a macvlan network of the cluster has each node's parent, the manager's addresses, and names but no VIP", async () => {
+test("a swarm-scoped macvlan network uses per-node parents and central IPAM, and has no VIPs", async () => {
   const scene = await ServiceScene.create(2);
   await equip(scene, 1, { IPAM: { Config: [wire] } });
   await equip(scene, 2);
@@ -96,7 +96,7 @@ test("a macvlan network of the cluster has each node's parent, the manager's add
   });
 });
 
-test("a node that lacks the configuration network says so everywhere, and can still remove the network", async () => {
+test("a node reports a missing config-only network consistently and can still remove the network", async () => {
   const scene = await ServiceScene.create(2);
   const { networks, create } = networksOn(scene, 1);
   const reason =
@@ -130,7 +130,7 @@ test("a node that lacks the configuration network says so everywhere, and can st
   );
 });
 
-test("a request that cannot work for the whole cluster is refused, and leaves no network", async () => {
+test("rejects invalid swarm-scoped network requests without creating anything", async () => {
   const scene = await ServiceScene.create(1);
   await equip(scene, 1, { IPAM: { Config: [wire] } });
   const other = (fields: object) => ({ IPAM: { Config: [{ ...wire, ...fields }] } });
@@ -162,7 +162,7 @@ test("a request that cannot work for the whole cluster is refused, and leaves no
   );
 });
 
-test("a driver of global scope gets a network of the whole cluster without --scope", async () => {
+test("a global-scope driver creates a cluster-wide network without --scope", async () => {
   const scene = await new Company().scene(1);
   const { Id } = await networksOn(scene, 1).create({
     Name: "wide",

@@ -1,4 +1,4 @@
-// Single situations of a cluster in memory. schedules.test.ts has random ones.
+// Fixed scenarios for an in-memory cluster. See `schedules.test.ts` for randomized ones.
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { isSignedBy } from "../../../src/cluster/identity/index.ts";
@@ -9,7 +9,7 @@ import { MemoryCluster, type MemoryHost, pairOf } from "./memory-cluster.ts";
 
 const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
 
-/** Runs `work` with three hosts and the network `front`, whose subnet can be chosen. */
+/** Runs `work` with three hosts and the network `front`, optionally on the given subnet. */
 async function withCluster(
   work: (cluster: MemoryCluster, hosts: readonly [MemoryHost, MemoryHost, MemoryHost]) => Promise<void>,
   subnet?: string,
@@ -36,10 +36,10 @@ async function run(
   return String(sandbox.endpoints()[0]?.record().addresses[0]?.address);
 }
 
-test("spare addresses of other nodes are called back when a subnet is full, or when a user chooses one", () =>
+test("reclaims other nodes' spare addresses when the subnet is full or a user requests one", () =>
   withCluster(async (cluster, hosts) => {
     const [one, two, three] = hosts;
-    // Each host has an address of its own, so 11 of the 14 addresses are for sandboxes.
+    // Each host takes one address, leaving 11 of the 14 for sandboxes.
     const taken = [
       await run(cluster, one, "a1"),
       await run(cluster, two, "b1", "10.9.0.4"),
@@ -53,11 +53,11 @@ test("spare addresses of other nodes are called back when a subnet is full, or w
     assert.ok(taken.includes(await run(cluster, three, "c2")));
   }, "10.9.0.0/28"));
 
-test("a node keeps its spare addresses when it restarts without its manager, whatever was called back before", () =>
+test("a node keeps its spare addresses across a restart without a manager, even after an earlier reclaim", () =>
   withCluster(async (cluster, [one, two, three]) => {
     const first = await run(cluster, two, "b1");
     const spare = first.replace(/\d+\/24$/, (end) => String(Number.parseInt(end, 10) + 2));
-    assert.equal(await run(cluster, three, "c1", spare), `${spare}/24`); // called back from host two
+    assert.equal(await run(cluster, three, "c1", spare), `${spare}/24`); // reclaimed from host two
     await run(cluster, two, "b2");
     await cluster.time.run(1000);
     await two.kill();
@@ -68,7 +68,7 @@ test("a node keeps its spare addresses when it restarts without its manager, wha
     await run(cluster, two, "b4");
   }));
 
-test("containers start, stop and are known to other hosts while the manager is away for an hour", () =>
+test("containers start, stop and are discovered during a one-hour manager outage", () =>
   withCluster(async (cluster, [one, two, three]) => {
     await run(cluster, two, "b");
     await run(cluster, three, "c");
@@ -78,7 +78,7 @@ test("containers start, stop and are known to other hosts while the manager is a
     const fiveMinutes = async () => {
       await cluster.time.run(1000);
       cluster.time.leap(289_000);
-      await cluster.time.run(10_000); // each loop sees the new time
+      await cluster.time.run(10_000); // let periodic jobs catch up
     };
     await one.kill();
     for (let turn = 0; turn < 6; turn++) {
@@ -93,7 +93,7 @@ test("containers start, stop and are known to other hosts while the manager is a
     await cluster.during(one.start());
   }));
 
-test("a removed node is forgotten, and stops to look for a manager", () =>
+test("a removed node is dropped by its peers and stops reconnecting to the manager", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");
@@ -104,17 +104,17 @@ test("a removed node is forgotten, and stops to look for a manager", () =>
     cluster.breakConnections();
     await cluster.time.run(30_000);
     assert.deepEqual(heard(), new Set([two.address]));
-    assert.deepEqual(three.controller.remotes(id), [], "its tunnel has no peers any more");
+    assert.deepEqual(three.controller.remotes(id), [], "the removed node has no tunnel peers");
     assert.equal(cluster.log.filter((line) => /again manager .* was removed/.test(line)).length, 1);
   }));
 
-test("while a daemon restarts, and afterwards, its host reaches the containers of all others", () =>
+test("remote endpoints stay reachable across a daemon restart", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     await cluster.time.run(1000);
     const { id } = one.controller.network("front");
     const reached = () => two.controller.remotes(id).filter(({ silent }) => silent !== true).length;
-    assert.equal(reached(), 4); // one container and one host's own address on each of the others
+    assert.equal(reached(), 4); // a container and a host endpoint on each of the two peers
     await two.kill();
     await cluster.during(two.start());
     for (let ms = 0; ms < 10_000; ms += 10) {
@@ -123,7 +123,7 @@ test("while a daemon restarts, and afterwards, its host reaches the containers o
     }
   }));
 
-test("a container that replaces the last one of its host on a network finds the others at once", () =>
+test("replacing a host's last container on a network keeps remote endpoints available", () =>
   withCluster(async (cluster, [one, two]) => {
     await run(cluster, one, "db");
     await run(cluster, two, "old");
@@ -137,7 +137,7 @@ test("a container that replaces the last one of its host on a network finds the 
     }
   }));
 
-test("a host that fails to join has nothing of the cluster, and can try again", () =>
+test("a failed join leaves no cluster state and can be retried", () =>
   withCluster(async (cluster, [one, , three]) => {
     const nodes = () => one.node.manager.nodes().length;
     const networks = () => three.controller.networks().map(({ name }) => name);
@@ -156,7 +156,7 @@ test("a host that fails to join has nothing of the cluster, and can try again", 
     assert.deepEqual([nodes(), networks()], [3, ["front"]]);
   }));
 
-test("a host that could not leave completely can leave again", () =>
+test("a partially failed leave can be retried", () =>
   withCluster(async (cluster, [, , three]) => {
     const leave = () => cluster.during(three.node.leave({ force: true }));
     const refuse = async () => {
@@ -169,14 +169,14 @@ test("a host that could not leave completely can leave again", () =>
     assert.deepEqual(three.controller.networks(), []);
   }));
 
-test("the keys are replaced in steps that no node misses, also one that was away, and hosts find each other all the while", () =>
+test("key rotation completes while a node is down, and the node catches up when it returns", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");
     const { manager } = one.node;
     const before = manager.rotation.keys().keyring;
     await three.kill();
-    await cluster.time.run(20_000); // until the others know that it is down
+    await cluster.time.run(20_000); // long enough to be marked down
     const isAlive = (node: Id) => one.node.isAlive(node);
     await cluster.during(manager.rotation.turnKeys(isAlive, true));
     await assert.rejects(cluster.during(manager.rotation.turnKeys(isAlive, true)), {
@@ -196,7 +196,7 @@ test("the keys are replaced in steps that no node misses, also one that was away
     assert.deepEqual(manager.rotation.keys().lagging, []);
   }));
 
-test("the CA is replaced when every node has a certificate of the new one, also those that were away", () =>
+test("CA rotation waits for every node to renew its certificate, including offline nodes", () =>
   withCluster(async (cluster, [one, two, three]) => {
     const { manager } = one.node;
     const [old, token] = [manager.authority.ca, manager.authority.joinToken("worker")];
@@ -215,7 +215,7 @@ test("the CA is replaced when every node has a certificate of the new one, also 
     assert.notEqual(manager.authority.joinToken("worker"), token);
   }));
 
-test("all hosts use the smallest MTU that one of them finds, and follow its changes, but no silence and no restart", () =>
+test("all hosts track the smallest path MTU and keep it across restarts and unanswered probes", () =>
   withCluster(async (cluster, hosts) => {
     const [one, two, three] = hosts;
     for (const [i, host] of hosts.entries()) await run(cluster, host, `box${i}`);
@@ -241,7 +241,7 @@ test("all hosts use the smallest MTU that one of them finds, and follow its chan
     assert.deepEqual(await after(minutes), [1350]);
     cluster.mtus.set(between, 1300);
     await cluster.during(two.node.health());
-    assert.deepEqual(await after(10_000), [1250], "a user who asks for the health need not wait");
+    assert.deepEqual(await after(10_000), [1250], "a health check triggers an immediate probe");
 
     const both = { ...front, name: "both", ipv6: true };
     await cluster.during(one.node.networks.create(both));
@@ -257,7 +257,7 @@ test("all hosts use the smallest MTU that one of them finds, and follow its chan
     assert.deepEqual(await after(minutes), [1450]);
   }));
 
-test("a manager that was off until its certificate had expired gets a new one", () =>
+test("a manager renews a certificate that expired while it was offline", () =>
   withCluster(async (cluster, hosts) => {
     const [one] = hosts;
     const certificate = () => one.node.member?.credentials.certificate;
@@ -268,14 +268,14 @@ test("a manager that was off until its certificate had expired gets a new one", 
     await settled(cluster, () => certificate() !== former);
   }));
 
-test("a host whose disk is full says so once, keeps its containers connected, and follows the cluster when there is room", () =>
+test("a host with a full disk logs it once, keeps containers connected, and catches up when space is freed", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");
     const heard = () =>
       three.controller
         .remotes(id)
-        .flatMap(({ names }) => names.filter((name) => !/^[0-9a-f]{12}$/.test(name))) // without the short ids
+        .flatMap(({ names }) => names.filter((name) => !/^[0-9a-f]{12}$/.test(name))) // skip short IDs
         .sort();
     three.isDiskFull = true;
     await run(cluster, two, "young");
@@ -294,21 +294,21 @@ test("a host whose disk is full says so once, keeps its containers connected, an
     await run(cluster, three, "accepted");
     await three.kill();
     await cluster.during(three.start());
-    assert.deepEqual(heard(), ["box1", "young"], "the store has what the host heard");
+    assert.deepEqual(heard(), ["box1", "young"], "remote endpoints were persisted");
     assert.equal(three.controller.sandboxes().length, 2);
     assert.deepEqual(await cluster.during(three.controller.drift()), []);
   }));
 
-/** Lets the time pass until `isDone` returns true. Certificates are made in real time. */
+/** Advances virtual time until `isDone`, yielding because certificates are signed in real time. */
 async function settled(cluster: MemoryCluster, isDone: () => boolean): Promise<void> {
   for (let i = 0; !isDone(); i++) {
-    assert.ok(i < 1000, "it takes too long");
+    assert.ok(i < 1000, "timed out");
     await cluster.time.run(100);
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
 }
 
-test("a repair that a user asks for replaces lost IPsec states by new ones", () =>
+test("a manual repair replaces lost IPsec SAs using new SPIs", () =>
   withCluster(async (cluster, [one, two]) => {
     await cluster.during(one.node.networks.create({ ...front, name: "back", options: { encrypted: "" } }));
     await cluster.time.run(1000);

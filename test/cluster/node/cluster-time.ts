@@ -3,14 +3,14 @@ import { setImmediate as promiseCallbacks } from "node:timers/promises";
 import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
 
-/** The results of other threads that are held back, the oldest first. Each function waits for its result and hands it over. */
+/** Deferred WebCrypto results, oldest first. Each function awaits its result and delivers it. */
 const held: (() => Promise<void>)[] = [];
-/** How many calls of {@link ClusterTime.run} are under way. Without one, nobody would hand a result over. */
+/** Active {@link ClusterTime.run} calls. At zero, nothing would deliver a deferred result. */
 let runs = 0;
 
 /**
- * Virtual time that stands still while other threads make keys and signatures, and that takes their results in the order of the
- * calls. Otherwise the load of the machine would decide what a seed does.
+ * Virtual time that pauses while the thread pool generates keys and signatures, and delivers the results in
+ * call order. This keeps seeded runs deterministic regardless of machine load.
  */
 export class ClusterTime extends VirtualTime {
   #leapt = 0;
@@ -19,7 +19,7 @@ export class ClusterTime extends VirtualTime {
     return super.monotonic() + this.#leapt;
   }
 
-  /** Sets all clocks forward, and leaves the timers as they are. Everything gets older, without the work of the periodic loops. */
+  /** Jumps the clocks forward without firing timers, to age state without running periodic jobs. */
   leap(ms: number): void {
     this.#leapt += ms;
   }
@@ -48,7 +48,7 @@ function holdBack(result: Promise<unknown>): Promise<unknown> {
   });
 }
 
-// The library of certificates calls the process's own WebCrypto, so a test cannot hand in another one.
+// The certificate library uses the global WebCrypto, so it has to be patched instead of injected.
 const { subtle } = webcrypto;
 for (const name of ["generateKey", "importKey", "exportKey", "sign", "verify", "digest"] as const) {
   const real = subtle[name];
@@ -58,4 +58,4 @@ for (const name of ["generateKey", "importKey", "exportKey", "sign", "verify", "
   };
   Object.defineProperty(subtle, name, { value });
 }
-await createSigningRequest(); // the first call loads the library, which takes real time
+await createSigningRequest(); // preload the library, which takes real time

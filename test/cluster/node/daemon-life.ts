@@ -2,12 +2,12 @@ import type { Clock } from "../../../src/core/index.ts";
 import type { Timers } from "../../../src/gossip/index.ts";
 import type { Kernel } from "../../../src/kernel/index.ts";
 
-/** The wall-clock time at which the virtual time begins, in ms since 1970. */
+/** The wall-clock start of virtual time, in ms since the Unix epoch. */
 export const firstMoment = 1_800_000_000_000;
 
 /**
- * One run of a daemon in memory. After its end, no timer of the daemon fires and no call to the outside returns. So the daemon
- * stops wherever it is and cleans nothing up, as after SIGKILL.
+ * The lifetime of a simulated daemon process. Once it is killed, its timers never fire and its external calls
+ * never return, so it stops without cleanup, as with SIGKILL.
  */
 export class DaemonLife {
   readonly timers: Timers;
@@ -31,12 +31,12 @@ export class DaemonLife {
     return this.#isOver;
   }
 
-  /** Does `work`, unless the daemon is dead. Then the promise never settles. */
+  /** Runs `work` if the daemon is alive. Otherwise the promise never settles. */
   ifAlive<T>(work: () => Promise<T>): Promise<T> {
     return this.#isOver ? new Promise(() => {}) : work();
   }
 
-  /** Returns the daemon's access to a kernel. */
+  /** Wraps a kernel so that calls hang once the daemon is dead. */
   fence(kernel: Kernel): Kernel {
     return {
       read: (query) => this.ifAlive(() => kernel.read(query)),
@@ -46,7 +46,7 @@ export class DaemonLife {
     };
   }
 
-  /** Calls `release` at the daemon's end, for what the kernel takes from a dead process. */
+  /** Calls `release` when the daemon dies, to simulate the kernel freeing process resources. */
   atEnd(release: () => unknown): void {
     this.#endings.push(release);
   }

@@ -2,10 +2,10 @@ import { type Unsubscribe, WeftError } from "../../../src/core/index.ts";
 import { FolderStore, type Store, type StoreChange, type Transaction } from "../../../src/store/index.ts";
 import type { DaemonLife } from "./daemon-life.ts";
 
-/** The folder of a host's store that its daemons use. */
+/** The key prefix that daemons use in a host's store. */
 export const diskFolder = "disk/";
 
-/** A daemon's store on a disk that can be full. A dead daemon writes nothing and hears of no change. */
+/** A store that can simulate a full disk. Writes and watches stop once the daemon is dead. */
 export class DiskStore extends FolderStore {
   readonly #life: DaemonLife;
   readonly #isFull: () => boolean;

@@ -19,7 +19,7 @@ const subnets = ["10.0.0.0/16", "fd00::/64"]
 const overlay: Partial<ClusterNetwork> = { driver: "overlay", subnets };
 const node: Partial<NodeRecord> = { id: own, number: 1, vtep };
 const claimant: Claimant = {
-  node: node as NodeRecord, // believed() reads no other fields of both
+  node: node as NodeRecord, // no other fields are read
   network: overlay as ClusterNetwork,
   holderOf: (address) => holders.get(address),
 };
@@ -49,7 +49,7 @@ function judge(endpoints: readonly RemoteRecord[], by = claimant) {
 const at = (...texts: readonly string[]) => ({ addresses: texts.map(parseAddress) });
 const mac = (text: string) => ({ macAddress: parseMac(text) });
 
-test("an endpoint counts only with its node's tunnel address, and with addresses that are its node's or nobody's", () => {
+test("accepts an endpoint only with its node's VTEP and addresses that no other node owns", () => {
   const cases: readonly (readonly [Partial<RemoteRecord>, RegExp?])[] = [
     [{}],
     [at("10.0.0.9", "fd00::9")],
@@ -72,13 +72,13 @@ test("an endpoint counts only with its node's tunnel address, and with addresses
   }
 });
 
-test("a node has at most 1024 endpoints on a network, and each address once", () => {
+test("limits a node to 1024 endpoints per network and drops duplicate addresses", () => {
   const { kept, reasons } = judge(Array.from({ length: 1030 }, (_, i) => endpoint(i + 10)));
   assert.deepEqual([kept.length, reasons.length], [1024, 6]);
   assert.deepEqual(judge([endpoint(1), endpoint(5, at("10.0.0.1"))]), { kept: [endpoint(1)], reasons: [] });
 });
 
-test("a node has 16,384 names on a network", () => {
+test("limits a node to 16,384 names per network", () => {
   const named = (number: number, count: number) =>
     endpoint(256 + number, { names: Array.from({ length: count }, (_, i) => `name${i}`) });
   const full = Array.from({ length: 64 }, (_, i) => named(i, 256));
@@ -86,7 +86,7 @@ test("a node has 16,384 names on a network", () => {
   assert.deepEqual([kept.length, reasons], [65, ["its node has more than 16384 names"]]);
 });
 
-test("only an overlay's endpoints need a MAC address, and an entry of a driver's table is nothing else", () => {
+test("only overlay endpoints need a MAC address, and driver table entries cannot have endpoint fields", () => {
   const ofPlugin = { ...claimant, network: { ...claimant.network, driver: "plugin" } };
   const entry = { entry: { table: "hosts", key: "here", value: "" }, addresses: [], macAddress: undefined };
   const plain = [

@@ -16,12 +16,12 @@ const endpoint = {
 const honest = writeEntry(endpoint, author);
 const changed = (fields: object) => JSON.stringify({ ...JSON.parse(honest), ...fields });
 
-test("an entry comes back as it was written, without unknown fields, and cannot name its own node", () => {
+test("round-trips an entry, ignoring unknown fields and a spoofed node ID", () => {
   const read = readEntry(id, id, id, changed({ node: "b", id: "c", silent: true }));
   assert.deepEqual(read, { ...endpoint, ...author, node: id });
 });
 
-test("everything else is refused with a reason", () => {
+test("rejects malformed entries with a reason", () => {
   const wrong = {
     names: [[""], ["a\nb"], ["x".repeat(256)], new Array(257).fill("a"), "web", [1]],
     addresses: [["x"], ["10.0.0.1", "10.0.0.2", "10.0.0.3"], null],
@@ -48,20 +48,20 @@ test("everything else is refused with a reason", () => {
   );
 });
 
-test("an endpoint that the other nodes would drop is refused on its own host", () => {
+test("rejects an endpoint locally if peers would drop it", () => {
   checkAnnouncement(endpoint);
   const names = Array.from({ length: 300 }, (_, i) => `alias${i}`);
   assert.throws(() => checkAnnouncement({ ...endpoint, names }), /use fewer or shorter aliases/);
 });
 
-test("no value of a field makes the reader throw", () => {
+test("readEntry does not throw on malicious field values", () => {
   const odd = { length: { toString: 0 } };
   for (const field of [...Object.keys(JSON.parse(honest)), "announced", "backend"])
     for (const value of [odd, [odd], { key: odd }])
       assert.equal(typeof readEntry(id, id, id, changed({ [field]: value })), "string");
 });
 
-test("no schema sees a deeply nested list", () => {
+test("rejects deeply nested JSON before schema validation", () => {
   const nested = `{"names":{"length":${"[".repeat(4000)}${"]".repeat(4000)}}}`;
   assert.equal(readEntry(id, id, id, nested), "it is no JSON");
 });

@@ -21,17 +21,17 @@ const endpoint = (node: number, endpointId: Id, name: string) => ({
   macAddress: parseMac(`02:42:0a:00:00:0${node}`),
 });
 
-/** Nodes on a simulated network, each with what it has heard. */
+/** Gossip nodes on a simulated network, with a log of the updates each one receives. */
 class Nodes {
   readonly time = new VirtualTime();
   readonly #random = seededRandom(3);
   readonly network = new MemoryNetwork(this.time, this.#random, { delay: [1, 5] });
   readonly heard = new Map<number, string[]>();
-  /** The nodes that the records do not have. */
+  /** Nodes that are missing from the cluster records. */
   readonly unrecorded = new Set<string>();
-  /** The reasons for which a node has refused a message. */
+  /** Logged reasons for rejected messages. */
   readonly warnings: string[] = [];
-  /** Whether the nodes ask for the endpoints after each change. */
+  /** Whether nodes read their endpoints after each change. */
   listens = true;
 
   async start(node: number, { isRecorded = true } = {}): Promise<EndpointGossip> {
@@ -67,7 +67,7 @@ class Nodes {
     return gossip;
   }
 
-  /** Starts a member that has the keys and listens at another port. Returns how many packets it has got there. */
+  /** Starts a member with valid keys on another port. Returns a getter for its received packet count. */
   async startAtPort(node: number, port: number): Promise<() => number> {
     const transport = this.network.transport({ ...socket(node), port });
     const environment = { timers: this.time, random: this.#random, log: { warn: () => {}, info: () => {} } };
@@ -86,13 +86,13 @@ class Nodes {
     return () => member.counters.packetsReceived;
   }
 
-  /** Returns what a node has heard since the last call. */
+  /** Returns the updates a node has received since the last call. */
   news(node: number): readonly string[] {
     return this.heard.get(node)?.splice(0) ?? [];
   }
 }
 
-test("nodes hear of endpoints on their networks, of their end, and of a node that falls silent and returns", async () => {
+test("propagates endpoint creation, removal and node liveness to nodes on the same network", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   await nodes.start(3);
@@ -101,7 +101,7 @@ test("nodes hear of endpoints on their networks, of their end, and of a node tha
   await nodes.time.run(2000);
   assert.deepEqual(nodes.news(1), ["db at 10.0.0.2 on 192.0.2.2"]);
   assert.deepEqual(nodes.news(2), ["web at 10.0.0.1 on 192.0.2.1"]);
-  assert.deepEqual(nodes.news(3), [], "it has no endpoint on the network");
+  assert.deepEqual(nodes.news(3), [], "node 3 is not on the network");
 
   nodes.network.partition(
     (from, to) => (from.address === socket(2).address) !== (to.address === socket(2).address),
@@ -121,7 +121,7 @@ test("nodes hear of endpoints on their networks, of their end, and of a node tha
   assert.deepEqual(nodes.news(2), ["end of web"]);
 });
 
-test("an entry is read as it arrives, and a bad one is reported once", async () => {
+test("validates entries on arrival and reports an invalid one once", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   nodes.listens = false;
@@ -132,7 +132,7 @@ test("an entry is read as it arrives, and a bad one is reported once", async () 
   assert.deepEqual([one.endpoints(network).length, nodes.news(1)], [1, []]);
 });
 
-test("a member counts only when the records have it, and its endpoints arrive then", async () => {
+test("ignores a gossip member and its endpoints until it appears in the cluster records", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   one.tell(endpoint(1, web, "web"));
@@ -147,7 +147,7 @@ test("a member counts only when the records have it, and its endpoints arrive th
   assert.deepEqual(nodes.news(1), ["db at 10.0.0.3 on 192.0.2.3"]);
 });
 
-test("a member at another port does not count, so nobody can make a node write to another server", async () => {
+test("ignores a member on a different port, so gossip cannot be redirected to another service", async () => {
   const nodes = new Nodes();
   const one = await nodes.start(1);
   await nodes.start(2);
@@ -156,7 +156,7 @@ test("a member at another port does not count, so nobody can make a node write t
   assert.deepEqual([one.addressOf(id(2)), one.addressOf(id(3)), received()], ["192.0.2.2", undefined, 0]);
 });
 
-test("a node remembers only some networks of another that it is not on, and all that it is on", async () => {
+test("caps the networks tracked per peer, but always tracks shared networks", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   for (let i = 0; i < 600; i++) void two.joinNetwork(id(0x100 + i));

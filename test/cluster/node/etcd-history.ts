@@ -2,11 +2,11 @@ import { Events } from "../../../src/core/index.ts";
 import type { Timers } from "../../../src/gossip/index.ts";
 import type { EtcdAnswers, EtcdEntry } from "../../../src/store/etcd-client.ts";
 
-/** One key, or the keys from `key` to before `range_end`. Both are in base64. */
+/** A single key, or the half-open range [`key`, `range_end`). Both are base64-encoded. */
 export interface KeyRange {
   readonly key: string;
   readonly range_end?: string;
-  /** Set if the member may answer from its own data. */
+  /** Allows the member to serve the read from local data. */
   readonly serializable?: boolean;
 }
 
@@ -14,19 +14,19 @@ type Write =
   | { readonly request_put: Pick<EtcdEntry, "key" | "value" | "lease"> }
   | { readonly request_delete_range: { readonly key: string } };
 
-/** A transaction as weft sends it: it compares only the versions of keys. */
+/** The subset of etcd transactions that weft uses: comparisons on key versions only. */
 export interface EtcdTransaction {
   readonly compare: readonly { readonly key: string; readonly version: number }[];
   readonly success: readonly Write[];
 }
 
-/** The entries, commits and leases that all members of an etcd cluster in memory share. It forgets no commit. */
+/** Keys, commits and leases shared by all members of a fake etcd cluster. Never compacted. */
 export class EtcdHistory {
   /** Fires after each commit. */
   readonly changes = new Events<void>();
   readonly #time: Timers;
   readonly #entries = new Map<string, EtcdEntry>();
-  /** The entries that each commit wrote. Revision 1 comes first, and is empty as in etcd. */
+  /** The entries written by each commit, starting at revision 1, which is empty as in etcd. */
   readonly #commits: (readonly EtcdEntry[])[] = [[]];
   readonly #leases = new Map<string, { readonly seconds: number; readonly cancel: () => void }>();
   #lastLease = 0;
@@ -47,7 +47,7 @@ export class EtcdHistory {
     return { header: { revision: String(this.revision) }, ...(kvs.length > 0 && { kvs }) };
   }
 
-  /** Returns what the commits from revision `first` on wrote in a range. A deleted entry has no value. */
+  /** Returns the writes to a range from revision `first` onward. Deletions have no value. */
   since(first: number, range: KeyRange): readonly EtcdEntry[] {
     return this.#commits
       .slice(first - 1)
@@ -55,7 +55,7 @@ export class EtcdHistory {
       .filter(isIn(range));
   }
 
-  /** Throws if an entry names a lease that has ended. */
+  /** Throws if a write references an expired or revoked lease. */
   transact({ compare, success }: EtcdTransaction): EtcdAnswers["kv/txn"] {
     if (compare.some(({ key, version }) => this.#versionOf(key) !== version)) return {};
     for (const write of success) {
@@ -79,7 +79,7 @@ export class EtcdHistory {
     return { result: { TTL: String(lease.seconds) } };
   }
 
-  /** Ends a lease, and deletes its entries. */
+  /** Revokes a lease and deletes its keys. */
   revoke(id: string): void {
     this.#leases.get(id)?.cancel();
     this.#leases.delete(id);
@@ -116,6 +116,6 @@ export class EtcdHistory {
 
 function isIn({ key, range_end }: KeyRange): (entry: EtcdEntry) => boolean {
   if (range_end === undefined) return (entry) => entry.key === key;
-  const [first, end] = [atob(key), atob(range_end)]; // base64 sorts in another order than its bytes
+  const [first, end] = [atob(key), atob(range_end)]; // base64 does not preserve byte order
   return (entry) => atob(entry.key) >= first && atob(entry.key) < end;
 }

@@ -1,16 +1,16 @@
 import type { EtcdMember } from "../../../src/store/etcd-client.ts";
 
-/** Says whether the member with an id runs, and exchanges packets with the member that was asked. */
+/** Whether a member is running and reachable from the member handling the request. */
 export type IsReached = (id: string) => boolean;
 
-/** The members of an etcd cluster in memory. It refuses the changes that etcd refuses, by throwing etcd's words. */
+/** Membership of a fake etcd cluster. Rejects the same changes as etcd, with the same messages. */
 export class EtcdMembers {
   readonly #members = new Map<string, EtcdMember>();
-  /** The members that have had data. One that has lost its data cannot start again. */
+  /** Members that have started before. They cannot rejoin after losing their data. */
   readonly #started = new Set<string>();
   #lastId = 0;
 
-  /** The cluster begins with one voter at `url`. */
+  /** Starts with a single voting member at `url`. */
   constructor(url: string) {
     this.#put([url], false);
   }
@@ -23,7 +23,7 @@ export class EtcdMembers {
     return this.#members.get(id);
   }
 
-  /** Returns the id for an etcd without data at `url`. Undefined if no new member has this URL. */
+  /** Returns the ID for a fresh etcd at `url`, or undefined if no unstarted member has that URL. */
   claim(url: string): string | undefined {
     const id = this.all().find(({ ID, peerURLs }) => peerURLs.includes(url) && !this.#started.has(ID))?.ID;
     if (id !== undefined) this.#started.add(id);

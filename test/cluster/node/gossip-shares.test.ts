@@ -9,7 +9,7 @@ import { seededRandom } from "../../gossip/simulation/seeded-random.ts";
 
 const at = (host: number) => parseAddress(`192.0.2.${host}`);
 
-test("a node's gossip gets a quarter of the time, and all addresses of no node get another", () => {
+test("limits each node to 25% of gossip processing time, and all unknown senders to a shared 25%", () => {
   let now = 0;
   const { hasTimeFor, spent } = gossipShares({ monotonic: () => now }, (address) =>
     new Map([
@@ -20,16 +20,16 @@ test("a node's gossip gets a quarter of the time, and all addresses of no node g
   );
   const served = () => [1, 2, 3, 4].filter((host) => hasTimeFor(at(host)));
   for (const host of [1, 3]) spent(at(host), 60_000);
-  assert.deepEqual(served(), [1, 2, 3, 4], "the process may have stood still");
+  assert.deepEqual(served(), [1, 2, 3, 4], "one long measurement may be a process stall");
   for (const host of [1, 3]) spent(at(host), 1000);
   now += 1999;
   assert.deepEqual(served(), [2]);
-  assert.equal(hasTimeFor(at(5)), false, "a node keeps its debt at another address");
+  assert.equal(hasTimeFor(at(5)), false, "the budget is per node, not per address");
   now += 1;
   assert.deepEqual(served(), [1, 2, 3, 4]);
 });
 
-test("packets and streams count only if they have the key, and are not read without time", async () => {
+test("charges only authenticated gossip traffic, and drops traffic once the budget is spent", async () => {
   const time = new VirtualTime();
   const random = seededRandom(1);
   const network = new MemoryNetwork(time, random, { delay: [1, 5] });
@@ -59,9 +59,13 @@ test("packets and streams count only if they have the key, and are not read with
   assert.deepEqual([await joins(stranger), charged.splice(0)], [false, []]);
   assert.deepEqual([await joins(member), charged.splice(0)[0]], [true, at(2)]);
   await time.run(3000);
-  assert.ok(charged.splice(0).length > 0, "its pings count");
+  assert.ok(charged.splice(0).length > 0, "pings are charged");
   const asked = start(4, 7);
-  assert.deepEqual([await joins(own, asked), charged.includes(at(4))], [true, true], "answers count too");
+  assert.deepEqual(
+    [await joins(own, asked), charged.includes(at(4))],
+    [true, true],
+    "responses are charged too",
+  );
   charged.length = 0;
   hasTime = false;
   assert.deepEqual([await joins(member), await joins(own, member)], [false, false]);

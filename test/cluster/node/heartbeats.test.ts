@@ -14,7 +14,7 @@ import { testJobs } from "../../core/job-fixture.ts";
 import { ClusterTime } from "./cluster-time.ts";
 import { DaemonLife } from "./daemon-life.ts";
 
-/** Returns a node's heartbeats with a timeout of 12 s. `state` says what the node knows, and how the manager answers. */
+/** Creates a heartbeat sender with a 12 s timeout. `state` controls the node and the fake manager. */
 function node() {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
@@ -42,11 +42,11 @@ function node() {
     random: systemRandom,
     words: () => ({ KeysRevision: 0, CasRevision: 0, Released: [], Hindrance: state.Hindrance }),
   };
-  const heartbeats = new Heartbeats(fake as HeartbeatsInit); // Heartbeats uses nothing else of the records and the managers
+  const heartbeats = new Heartbeats(fake as HeartbeatsInit); // the fake covers everything that Heartbeats uses
   return { time, state, beats, goodbyes, end, stream, heartbeats, times: () => beats.map(({ at }) => at) };
 }
 
-test("six heartbeats leave in each timeout however slow the answers are, and a failed one is repeated after a second", async () => {
+test("sends six heartbeats per timeout regardless of latency, and retries a failure within a second", async () => {
   for (const [change, expected] of [
     [{}, [0, 2000, 4000]],
     [{ answerMs: 1500 }, [0, 2000, 4000]],
@@ -61,7 +61,7 @@ test("six heartbeats leave in each timeout however slow the answers are, and a f
   }
 });
 
-test("only news or another timeout hurry the next heartbeat, and none follows the end", async () => {
+test("sends an early heartbeat only when the status or timeout changes, and none after stopping", async () => {
   const { time, state, end, heartbeats, times } = node();
   heartbeats.run();
   for (const change of [{}, { Hindrance: "disk full" }, {}, { heartbeatTimeout: 6000 }, {}]) {
@@ -74,7 +74,7 @@ test("only news or another timeout hurry the next heartbeat, and none follows th
   assert.deepEqual(times(), [0, 200, 400]);
 });
 
-test("news that come while a heartbeat is under way follow right after its answer", async () => {
+test("sends a status change right after the in-flight heartbeat completes", async () => {
   const { time, state, heartbeats, times } = node();
   state.answerMs = 300;
   heartbeats.run();
@@ -85,7 +85,7 @@ test("news that come while a heartbeat is under way follow right after its answe
   assert.deepEqual(times(), [0, 300]);
 });
 
-test("a goodbye names the run of the heartbeats, and waits 2.5 s for a manager", async () => {
+test("a shutdown notice carries the heartbeat run ID and times out after 2.5 s", async () => {
   for (const [answerMs, expected] of [
     [2400, true],
     [2600, false],
@@ -101,7 +101,7 @@ test("a goodbye names the run of the heartbeats, and waits 2.5 s for a manager",
   }
 });
 
-test("a goodbye has as many endpoints as a manager takes", async () => {
+test("truncates the endpoints in a shutdown notice to the manager's limits", async () => {
   for (const valueBytes of [0, 8000]) {
     const { time, goodbyes, heartbeats } = node();
     const entry: EntryText = {
@@ -116,7 +116,7 @@ test("a goodbye has as many endpoints as a manager takes", async () => {
   }
 });
 
-test("the first heartbeat that is heard again ends the back-off of the stream of records", async () => {
+test("the first successful heartbeat after an outage cancels the record stream's backoff", async () => {
   const { time, state, stream, heartbeats } = node();
   const attempts: number[] = [];
   void stream.repeat({ pauseMs: 60_000 }, () => {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { hindranceOf } from "../../../src/cluster/node/hindrance.ts";
 import { WeftError } from "../../../src/core/index.ts";
 
-test("a node is hindered by its own disk, and by records that do not arrive for long", () => {
+test("a node is not ready on disk errors, rejected node info or a prolonged record stream outage", () => {
   const well = {
     freeBytes: 2 ** 20,
     saveFailure: undefined,

@@ -1,4 +1,4 @@
-// host3 is hostile. It has what root has there: its certificate, and the key of the gossip.
+// host3 is compromised: the attacker has root, and therefore the node certificate and the gossip key.
 
 import assert from "node:assert/strict";
 import { hkdfSync } from "node:crypto";
@@ -21,7 +21,7 @@ import { ServiceScene } from "./service-scene.ts";
 
 const key = (digit: number) => digit.toString(16).padStart(64, "0");
 
-/** Replaces host3's daemon by gossip that writes whatever it likes into the network `front`. */
+/** Replaces host3's daemon with a gossip member that can write arbitrary entries to `front`. */
 async function hostileGossip(scene: ServiceScene, end: "stop" | "kill" = "stop") {
   const { cluster } = scene;
   const { node, address, controller } = scene.host(3);
@@ -70,7 +70,7 @@ async function hostileGossip(scene: ServiceScene, end: "stop" | "kill" = "stop")
   return { write, entries: () => database.list(network, "endpoints") };
 }
 
-test("no false entry counts or hinders a container's start, and each reason is logged once", async () => {
+test("drops forged entries, logs each reason once, and keeps starting containers", async () => {
   const scene = await ServiceScene.create();
   await scene.serve("web", { Constraints: ["node.hostname==host2"] });
   await scene.run(1, "client");
@@ -96,14 +96,15 @@ test("no false entry counts or hinders a container's start, and each reason is l
   assert.equal(scene.cluster.log.filter((line) => /host1: an entry .* does not count/.test(line)).length, 5);
   await scene.run(1, "young");
 
-  // The control. It is a plain endpoint, although it has the service's id and wants to be its backend.
+  // Control case: accepted, but only as a plain endpoint, even though it uses the service ID and claims to be
+  // a backend.
   write(service.id, { backend: { service: service.id, weight: 100 } });
   await scene.pass(1);
   assert.deepEqual([scene.finds(1, "evil"), scene.backends(1)], [true, ["192.0.2.2 1"]]);
   assert.ok(scene.remotes(1).every(({ id }) => id !== service.id));
 });
 
-test("of too many backends that stop, the one that has served last keeps its connections", async () => {
+test("keeps the most recently active backend when a node has too many draining backends", async () => {
   const scene = await ServiceScene.create();
   await scene.serve("web", { Replicas: 1, Constraints: ["node.hostname==host3"] });
   await scene.run(1, "client");
@@ -120,7 +121,7 @@ test("of too many backends that stop, the one that has served last keeps its con
   assert.deepEqual(await tell(2, 0), ["10.0.0.202"]);
 });
 
-test("a node takes back an entry that another node has overwritten", async () => {
+test("a node restores its entry after another node overwrites it", async () => {
   const scene = await ServiceScene.create();
   await scene.run(1, "client");
   await scene.run(2, "box");
@@ -130,7 +131,7 @@ test("a node takes back an entry that another node has overwritten", async () =>
   assert.ok(scene.finds(1, "box") && scene.finds(2, "client"));
 });
 
-test("a node that gossip takes for dead keeps its tasks and names while it sends heartbeats", async () => {
+test("a node that gossip considers dead keeps its tasks and DNS names while it sends heartbeats", async () => {
   const scene = await ServiceScene.create();
   await scene.serve("web", { Replicas: 3 });
   await scene.run(2, "box");
@@ -142,7 +143,7 @@ test("a node that gossip takes for dead keeps its tasks and names while it sends
   assert.deepEqual([scene.tasks(), scene.statusOf(2), scene.finds(1, "box")], [before, "ready", true]);
 });
 
-test("a worker gets no task by taking another node's name, and no packets by taking its address", async () => {
+test("a worker cannot steal tasks or traffic by claiming another node's hostname or address", async () => {
   const scene = await ServiceScene.create();
   const facts = {
     Version: "",
@@ -163,7 +164,7 @@ test("a worker gets no task by taking another node's name, and no packets by tak
   assert.deepEqual(scene.counts(), [0, 3, 0]);
 });
 
-test("a worker that changes its MTU all the time gets only a share of the other nodes' time", async () => {
+test("throttles the reconciliation caused by a worker with a flapping MTU", async () => {
   const scene = await ServiceScene.create();
   const { controller } = scene.host(2);
   const repair = controller.repair.bind(controller);
@@ -180,10 +181,10 @@ test("a worker that changes its MTU all the time gets only a share of the other 
     await scene.pass(1);
   }
   await scene.pass(30);
-  assert.equal(repairs, 2, "one for the first MTU, and one for the last");
+  assert.equal(repairs, 2, "one repair for the first MTU and one for the last");
 });
 
-/** Returns a function by which another machine calls the manager with a copy of host3's credentials. */
+/** Returns an attacker that calls the manager from another host with host3's stolen credentials. */
 function thiefOf(scene: ServiceScene) {
   const { cluster } = scene;
   let { credentials } = scene.host(3).node.records.joined;
@@ -211,7 +212,7 @@ function thiefOf(scene: ServiceScene) {
   };
 }
 
-/** Does what a user does when the replacement of the CA waits because host3's keys were at two addresses. */
+/** Confirms host3's address as an operator would, unblocking the CA rotation. */
 async function confirmHost3(scene: ServiceScene): Promise<void> {
   const { manager } = scene;
   assert.equal(manager.rotation.awaitedNodes()?.[0]?.addresses?.other, "192.0.2.99");
@@ -219,7 +220,7 @@ async function confirmHost3(scene: ServiceScene): Promise<void> {
   await scene.pass(30);
 }
 
-test("a thief who only uses a node's certificate is out at once, and a user confirms which machine is the node", async () => {
+test("CA rotation locks out a stolen certificate and completes once an operator confirms the node's address", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
   assert.ok(await thief.isAdmitted());
@@ -230,7 +231,7 @@ test("a thief who only uses a node's certificate is out at once, and a user conf
   assert.equal(scene.manager.rotation.awaitedNodes(), undefined);
 });
 
-test("a thief who renews a node's certificate all the time is out after the CA's replacement, and the keys change too", async () => {
+test("CA rotation locks out an attacker who keeps renewing a stolen certificate, and rotates cluster keys", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
   const [stolenKey] = scene.manager.rotation.keys().keyring.keys;
@@ -250,7 +251,7 @@ test("a thief who renews a node's certificate all the time is out after the CA's
   assert.deepEqual(scene.manager.rotation.keys().lagging, []);
 });
 
-test("a new CA signs nothing however long a thief keeps a node silent", async () => {
+test("the new CA stays inactive while an attacker impersonates an offline node", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
   const cas = () => fabricIn(scene.manager.store).cas;
@@ -270,7 +271,7 @@ test("a new CA signs nothing however long a thief keeps a node silent", async ()
   assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), cas().keys.length], [false, "ready", 1]);
 });
 
-test("a node takes its identity back from a thief who has renewed its certificate", async () => {
+test("a node reclaims its identity after an attacker renews its certificate", async () => {
   const scene = await ServiceScene.create();
   await scene.serve("web", { Replicas: 3 });
   const before = scene.tasks();
@@ -280,7 +281,7 @@ test("a node takes its identity back from a thief who has renewed its certificat
   assert.deepEqual([await thief.isAdmitted(), scene.statusOf(3), scene.tasks()], [false, "ready", before]);
 });
 
-test("a thief does not inherit a node that has moved since its last certificate", async () => {
+test("an attacker cannot take over a node whose address changed since its last renewal", async () => {
   const scene = await ServiceScene.create();
   const thief = thiefOf(scene);
   const { node, credentials } = scene.host(3).node.records.joined;
@@ -314,7 +315,7 @@ test("a thief does not inherit a node that has moved since its last certificate"
 });
 
 for (const restarts of [false, true])
-  test(`a node corrects an address that a thief has recorded, although the host has that address too${restarts ? " and restarts" : ""}`, async (t) => {
+  test(`a node corrects a forged address in its record, even if it owns that address${restarts ? " and restarts" : ""}`, async (t) => {
     const scene = await ServiceScene.create();
     const { node, address, facts: host } = scene.host(3);
     const bridge = parseAddress("172.17.0.1");
@@ -324,7 +325,7 @@ for (const restarts of [false, true])
     const lie = { ...facts(3), Address: restarts ? address : bridge, DataAddress: bridge };
     await scene.manager.updateFacts(id, lie);
     if (restarts) {
-      // The node cannot correct the record yet, so its daemon ends with the false one on its disk.
+      // Block the correction, so that the daemon stops with the forged record on disk.
       const busy = t.mock.method(scene.manager, "updateFacts", () => Promise.reject(new Error("busy")));
       await scene.pass(2);
       assert.equal(node.records.own?.vtep, bridge);
@@ -337,7 +338,7 @@ for (const restarts of [false, true])
     assert.deepEqual([record?.address, record?.vtep], [address, address]);
   });
 
-test("a node whose first step a thief has reported trusts the new CA before it asks for a certificate", async () => {
+test("a node trusts the new CA before renewing, even if an attacker acknowledged the first rotation step", async () => {
   const scene = await ServiceScene.create();
   const { cluster, manager } = scene;
   const { records } = scene.host(3).node;
@@ -352,7 +353,7 @@ test("a node whose first step a thief has reported trusts the new CA before it a
   assert.equal(records.joined.credentials.ca, manager.authority.ca);
 });
 
-test("the old CA stays while a thief's addresses stay, and the nodes say why they cannot correct them", async () => {
+test("forged node addresses block CA rotation, and nodes report why they cannot correct them", async () => {
   const scene = await ServiceScene.create();
   const { cluster, manager } = scene;
   const record = (node: number, address: number, vtep: number) =>
@@ -361,7 +362,7 @@ test("the old CA stays while a thief's addresses stay, and the nodes say why the
       Address: `192.0.2.${address}`,
       DataAddress: `192.0.2.${vtep}`,
     });
-  // Each of the two records gets the other node's real address.
+  // Give each record the other node's real address.
   await cluster.during(Promise.all([record(3, 99, 99), record(2, 98, 3), record(3, 99, 2)]));
   await cluster.during(manager.rotation.turnCa(true));
   await scene.pass(20);
@@ -378,7 +379,7 @@ test("the old CA stays while a thief's addresses stay, and the nodes say why the
   assert.deepEqual([manager.rotation.awaitedNodes(), scene.statusOf(3)], [undefined, "ready"]);
 });
 
-test("a node restates its addresses before the old CA goes, also if it knows of no change", async (t) => {
+test("nodes report their addresses again before the old CA is dropped, even if unchanged", async (t) => {
   const scene = await ServiceScene.create(2);
   const { cluster, manager } = scene;
   await scene.pass(5);
@@ -393,7 +394,7 @@ test("a node restates its addresses before the old CA goes, also if it knows of 
   assert.deepEqual(steps, [2, 2]);
 });
 
-test("a node gets back the addresses that a thief has released", async () => {
+test("a node reacquires addresses that an attacker released", async () => {
   const scene = await ServiceScene.create();
   const { cluster, manager } = scene;
   await scene.serve("web", { Replicas: 3 });

@@ -8,7 +8,7 @@ import { seededRandom } from "../../cnm/deterministic.ts";
 
 const [one, two] = ["192.0.2.1", "192.0.2.2"].map((vtep) => ({ vtep: parseAddress(vtep), epoch: "a" }));
 
-test("a host keeps its epoch as long as it keeps its peers, also over a restart", async () => {
+test("keeps the IPsec epoch and peers across a restart, and advances the epoch on renewal", async () => {
   assert.ok(one !== undefined && two !== undefined);
   const store = new MemoryStore();
   const random = seededRandom("peers");
@@ -19,20 +19,20 @@ test("a host keeps its epoch as long as it keeps its peers, also over a restart"
   peers.meet([two]);
   assert.deepEqual([peers.revision, peers.all], [1, [one, two]]);
   peers.keepOnly(new Set([two.vtep]));
-  await store.transact(() => {}); // the changes before are written
+  await store.transact(() => {}); // flush pending writes
   const again = new IpsecPeers(store, clock, random);
   assert.deepEqual([again.epoch, again.all], [epoch, [two]]);
-  again.meet([{ ...two, epoch: "b" }, two]); // one of its entries is older
+  again.meet([{ ...two, epoch: "b" }, two]); // the second entry is stale
   assert.equal(again.epoch, epoch);
   again.renew();
   assert.deepEqual(again.all, [{ ...two, epoch: "b" }]);
   const renewed = again.epoch;
   again.end();
   assert.deepEqual(again.all, []);
-  assert.ok(epoch < renewed && renewed < again.epoch, "although the clock stands still");
+  assert.ok(epoch < renewed && renewed < again.epoch, "epochs increase even with a frozen clock");
 });
 
-test("an honest epoch wins again when a forged one is gone, but a host cannot force one new epoch after the other", () => {
+test("recovers from a forged peer epoch by renewing, but rate limits renewals", () => {
   assert.ok(one !== undefined);
   let now = 1_000_000;
   const peers = new IpsecPeers(new MemoryStore(), { now: () => now }, seededRandom("peers"));
@@ -41,7 +41,7 @@ test("an honest epoch wins again when a forged one is gone, but a host cannot fo
     peers.meet([{ ...one, epoch: "f" }]);
     peers.meet([one]);
     const renewed = peers.epoch > before;
-    assert.equal(peers.all[0]?.epoch, renewed ? one.epoch : "f", "no pair of epochs may come back");
+    assert.equal(peers.all[0]?.epoch, renewed ? one.epoch : "f", "an epoch pair must never be reused");
     return renewed;
   };
   assert.deepEqual([isRenewed(), isRenewed()], [true, false]);
@@ -49,7 +49,7 @@ test("an honest epoch wins again when a forged one is gone, but a host cannot fo
   assert.ok(isRenewed());
 });
 
-test("a host that cannot record a new peer leaves the recorded epoch, once", async () => {
+test("renews the epoch once when a new peer cannot be persisted", async () => {
   assert.ok(one !== undefined && two !== undefined);
   const store = new MemoryStore();
   let renewals = 0;

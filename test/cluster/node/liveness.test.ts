@@ -1,4 +1,4 @@
-// What silence costs in a cluster in memory: a daemon that restarts, crashes or is cut off, and a host that dies.
+// How an in-memory cluster handles daemon restarts, crashes, partitions and host failures.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { Services } from "../../../src/services/manager/services.ts";
 import { taskTable } from "../../../src/services/records.ts";
 import { front, ServiceScene } from "./service-scene.ts";
 
-/** Returns a cluster with one task on each host, and the plain container `box` on host2. */
+/** Creates a cluster with one task per host and a standalone container `box` on host2. */
 async function busyScene(hosts = 3, managers = 1) {
   const scene = await ServiceScene.create(hosts, managers);
   await scene.serve("web", { Replicas: hosts });
@@ -21,7 +21,7 @@ async function busyScene(hosts = 3, managers = 1) {
 
 const onHost2 = { Constraints: ["node.hostname==host2"] };
 
-test("a daemon that is away for a minute loses no task, no name and no backend", async () => {
+test("keeps tasks, DNS names and backends while a daemon is stopped for a minute", async () => {
   const { scene, cluster, before } = await busyScene();
   await scene.host(2).stop();
   assert.match(scene.statusOf(2), /^away: /);
@@ -38,9 +38,9 @@ test("a daemon that is away for a minute loses no task, no name and no backend",
 });
 
 for (const away of [2, 1])
-  test(`a host that first joins a network finds the containers of host${away}, whose daemon is away`, async () => {
+  test(`a host joining a network discovers containers on host${away} while that daemon is stopped`, async () => {
     const scene = await ServiceScene.create();
-    await scene.run(3, "first"); // it keeps spare addresses
+    await scene.run(3, "first"); // prefetch spare addresses
     await scene.cluster.during(scene.host(3).controller.sandbox("first").delete());
     await scene.run(away, "box");
     await scene.host(away).stop();
@@ -49,7 +49,7 @@ for (const away of [2, 1])
     assert.ok(scene.finds(3, "box"));
   });
 
-test("the grace ends after its time, which can be set", async () => {
+test("reschedules tasks when the configured restart grace period expires", async () => {
   const { scene, cluster } = await busyScene();
   await cluster.during(scene.manager.update({ restartGrace: 30_000 }));
   await scene.host(2).stop();
@@ -64,7 +64,7 @@ test("the grace ends after its time, which can be set", async () => {
 });
 
 for (const isAway of [false, true])
-  test(`the tasks of a dead host move within ten seconds${isAway ? ", also in its grace" : ""}`, async () => {
+  test(`reschedules a dead host's tasks within ten seconds${isAway ? ", even during the grace period" : ""}`, async () => {
     const { scene } = await busyScene();
     if (isAway) await scene.host(2).stop();
     await scene.pass(20);
@@ -74,7 +74,7 @@ for (const isAway of [false, true])
     assert.equal(scene.statusOf(2), "down: its host does not answer");
   });
 
-test("the tasks of a dead leader's host move within 15 seconds, and all others stay", async () => {
+test("reschedules a dead leader's tasks within 15 seconds without moving other tasks", async () => {
   const { scene, before } = await busyScene(4, 3);
   await scene.host(1).powerOff();
   await scene.pass(15);
@@ -88,7 +88,7 @@ test("the tasks of a dead leader's host move within 15 seconds, and all others s
 });
 
 for (const number of [2, 1])
-  test(`the tasks of host${number} move at once when it shuts down`, async () => {
+  test(`reschedules tasks immediately when host${number} shuts down`, async () => {
     const { scene } = await busyScene();
     await scene.host(number).stop("shutdown");
     await scene.pass(1);
@@ -96,11 +96,11 @@ for (const number of [2, 1])
     assert.ok(!scene.backends(3).includes(`192.0.2.${number} 1`));
   });
 
-test("a host that has shut down is no peer of the tunnels any more, until its daemon is back", async () => {
+test("removes a shut-down host from the tunnel peers until its daemon returns", async () => {
   const { scene, cluster } = await busyScene();
   const isPeer = () => scene.remotes(3).some(({ vtep }) => vtep === scene.host(2).address);
   await scene.host(2).stop("shutdown");
-  assert.ok(isPeer(), "its tasks still answer their last requests");
+  assert.ok(isPeer(), "its tasks are still draining requests");
   await scene.host(2).powerOff();
   await scene.pass(20);
   assert.ok(!isPeer());
@@ -110,7 +110,7 @@ test("a host that has shut down is no peer of the tunnels any more, until its da
   assert.ok(isPeer());
 });
 
-test("a crashed daemon's tasks move, but it keeps those without a successor, and its containers keep their names", async () => {
+test("after a daemon crash, keeps container DNS names and tasks that cannot be rescheduled", async () => {
   const { scene, cluster } = await busyScene();
   await scene.serve("db", onHost2);
   await scene.serve("agent", { Mode: "global" });
@@ -132,7 +132,7 @@ test("a crashed daemon's tasks move, but it keeps those without a successor, and
   );
 });
 
-test("a host that returns without its task gets a new one", async () => {
+test("replaces a pinned task after its host reboots", async () => {
   const scene = await ServiceScene.create();
   await scene.serve("db", onHost2);
   const [, before] = scene.tasks();
@@ -145,18 +145,19 @@ test("a host that returns without its task gets a new one", async () => {
 });
 
 for (const hosts of [3, 2])
-  test(`a manager that was cut off from all others of ${hosts} hosts replaces nothing that still runs`, async () => {
+  test(`keeps the original tasks after the manager is isolated in a ${hosts}-host cluster`, async () => {
     const { scene, cluster, before } = await busyScene(hosts);
     for (const host of cluster.hosts.slice(1)) cluster.cut(scene.host(1), host);
     await scene.pass(40);
-    // With one other host, nobody can tell who is cut off. The manager runs the task too until it knows.
+    // With two hosts, the manager cannot tell which side is isolated, so it runs a replacement until the
+    // partition heals.
     assert.equal(scene.counts()[0], hosts === 2 ? 2 : 1);
     cluster.heal();
     await scene.pass(15);
     assert.deepEqual(scene.tasks(), before);
   });
 
-test("a node that does not reach the manager keeps its tasks and gets no new ones", async () => {
+test("a node that cannot reach the manager keeps its tasks and gets no new ones", async () => {
   const { scene, cluster, before } = await busyScene();
   cluster.block(scene.host(2));
   await scene.serve("more", { Replicas: 3 });
@@ -176,7 +177,7 @@ test("a node that does not reach the manager keeps its tasks and gets no new one
   );
 });
 
-test("a node whose disk is full says so, keeps its tasks, gets no new ones, and still follows the others' backends", async () => {
+test("a node with a full disk reports unready and gets no new tasks, but keeps its tasks and tracks backends", async () => {
   const { scene, before } = await busyScene();
   scene.host(2).isDiskFull = true;
   await scene.serve("more", { Replicas: 3 });
@@ -191,7 +192,7 @@ test("a node whose disk is full says so, keeps its tasks, gets no new ones, and 
   assert.equal(scene.statusOf(2), "ready");
 });
 
-test("a host without its daemon knows the way to the next container of another node, and its tasks come last for new connections", async () => {
+test("a host with a stopped daemon can reach new remote containers, and its backends are deprioritized", async () => {
   const { scene, cluster } = await busyScene();
   const targets = () => targetsOf(scene.remotes(3).filter(({ backend }) => backend)).length;
   const ways = () =>
@@ -208,21 +209,21 @@ test("a host without its daemon knows the way to the next container of another n
   assert.equal(
     targetsOf(scene.remotes(3).filter(({ backend, away }) => backend && away)).length,
     1,
-    "better than none",
+    "still used as a last resort",
   );
   await cluster.during(scene.host(2).start());
   await scene.pass(15);
   assert.deepEqual([targets(), ways().length], [2, before.length + 1]);
 });
 
-test("a manager that reaches the leader only through the third manager keeps its tasks", async () => {
+test("a manager that can reach the leader only through another manager keeps its tasks", async () => {
   const { scene, cluster, before } = await busyScene(3, 3);
   cluster.cut(scene.host(1), scene.host(3));
   await scene.pass(15);
   assert.deepEqual([scene.statusOf(3), scene.tasks()], ["ready", before]);
 });
 
-test("a node whose disk was full when a network was created gets the network when there is room", async () => {
+test("a node with a full disk creates a missed network once space is freed", async () => {
   const scene = await ServiceScene.create(2);
   scene.host(2).isDiskFull = true;
   const { id } = await scene.cluster.during(scene.host(1).node.networks.create({ ...front, name: "late" }));
@@ -232,7 +233,7 @@ test("a node whose disk was full when a network was created gets the network whe
   assert.equal(scene.host(2).controller.network("late").id, id);
 });
 
-test("a task that has started while no manager took reports stays when a manager is back", async () => {
+test("keeps a task that started during a manager outage", async () => {
   const scene = await ServiceScene.create(2);
   const { cluster } = scene;
   await scene.run(2, "box"); // so host2 has spare addresses
@@ -247,7 +248,7 @@ test("a task that has started while no manager took reports stays when a manager
   assert.deepEqual([scene.counts(), scene.tasks()], [[0, 1], before]);
 });
 
-test("a node whose disk was full when its spare addresses were called back has no problem once there is room", async () => {
+test("a node recovers after an address reclaim fails on its full disk", async () => {
   const scene = await ServiceScene.create(2);
   const { cluster } = scene;
   await scene.run(2, "box");
@@ -259,7 +260,7 @@ test("a node whose disk was full when its spare addresses were called back has n
   assert.deepEqual(scene.host(2).failingJobs(), []);
 });
 
-test("a shorter heartbeat timeout costs no task, and no honest entry is ever logged as false", async () => {
+test("lowering the heartbeat timeout loses no tasks, and valid gossip entries are never dropped", async () => {
   const { scene, cluster, before } = await busyScene();
   await cluster.during(scene.manager.update({ heartbeatTimeout: 3_600_000 }));
   await scene.pass(20);
@@ -279,7 +280,7 @@ test("a shorter heartbeat timeout costs no task, and no honest entry is ever log
   );
 });
 
-test("a worker that is stopped while the manager is away keeps its tasks", async () => {
+test("a worker stopped during a manager outage keeps its tasks", async () => {
   const { scene, cluster, before } = await busyScene();
   for (const number of [1, 2]) await scene.host(number).stop();
   await cluster.during(scene.host(1).start());
@@ -292,7 +293,7 @@ test("a worker that is stopped while the manager is away keeps its tasks", async
   await assert.rejects(operations.removeNode("host2", { force: false }), /node host2 is disconnected/);
 });
 
-test("the goodbye of a host that is down or removed gives no names to a new listener", async () => {
+test("discards the shutdown notice of a down or removed host", async () => {
   const { scene, cluster } = await busyScene();
   for (const number of [2, 3]) await scene.host(number).stop();
   await scene.host(2).powerOff();

@@ -17,21 +17,22 @@ import { ServiceScene } from "./service-scene.ts";
 
 const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
 
-/** Where a relay to the manager is, and what a node has heard of that address. */
+/** A relay in front of the manager, and how the node learned its address. */
 interface Relay {
   readonly at: string;
-  /** The manager's address in gossip. */
+  /** The manager's address according to gossip. */
   readonly heard: string;
   readonly joinedAt: string;
-  /** Whether host3 was a manager once. */
+  /** Whether host3 is a demoted manager. */
   readonly isDemoted?: boolean;
-  /** Runs before the relay passes the first records. */
+  /** Runs before the relay forwards the first records. */
   readonly beforeRecords?: (signal: AbortSignal) => Promise<unknown>;
 }
 
 /**
- * Lets host2 follow the records and send a request each second. For ten seconds only the relay answers, and then the manager's own
- * address too. Returns what was answered where, and the errors of the streams that no missing manager explains.
+ * Has host2 stream records and send one request per second. Only the relay is reachable for the first ten
+ * seconds, then the manager's real address is too. Returns which calls were served at which address, plus any
+ * errors other than MANAGER_UNREACHABLE.
  */
 async function callsWith({
   at,
@@ -55,7 +56,7 @@ async function callsWith({
       call: async (route) => {
         await reach();
         if (route.path === managerRoutes.leave.path) calls.add(`request at ${host}`);
-        return route.answer?.parse({ HasQuorum: true, Restored: 0 }) as never; // the other route has no answer
+        return route.answer?.parse({ HasQuorum: true, Restored: 0 }) as never; // `leave` has no response body
       },
       records: async function* (signal) {
         await reach();
@@ -68,7 +69,7 @@ async function callsWith({
     };
   };
   const { clock } = new DaemonLife(scene.cluster.time);
-  // Managers uses nothing else of a connection and of gossip.
+  // These partial fakes cover everything that `Managers` uses.
   const network: NodeNetwork = {
     ...socketNetwork,
     connect: ({ manager }) => connect(manager.host) as ManagerConnection,
@@ -98,31 +99,31 @@ const direct = ["changes", "records", "request"].map((what) => `${what} at ${rec
 const byGossip: Relay = { at: forged, heard: forged, joinedAt: recorded };
 
 for (const [what, relay] of Object.entries({
-  "an address that only gossip names": byGossip,
+  "an address known only from gossip": byGossip,
   "a worker's address": { at: worker, heard: recorded, joinedAt: recorded },
-  "the address of a demoted manager at which it has joined": {
+  "the join address of a demoted manager": {
     at: worker,
     heard: recorded,
     joinedAt: worker,
     isDemoted: true,
   },
 }))
-  test(`a node only fetches the records from ${what}`, async () => {
+  test(`uses ${what} only to fetch the initial records`, async () => {
     assert.deepEqual(await callsWith(relay), [...direct, `records at ${relay.at}`].sort());
   });
 
-test("a relay that holds the records back does not hold the node", async () => {
+test("a relay that withholds records does not block failover to the real address", async () => {
   const beforeRecords = (signal: AbortSignal) => once(signal, "abort").then(() => signal.throwIfAborted());
   assert.deepEqual(await callsWith({ ...byGossip, beforeRecords }), direct);
 });
 
-test("a node learns also from a manager that has moved that it was removed", async () => {
+test("a node learns of its removal even from a manager whose address changed", async () => {
   const removed = new WeftError("NODE_REMOVED", "it was removed");
   const calls = await callsWith({ ...byGossip, beforeRecords: () => Promise.reject(removed) });
   assert.deepEqual(calls, [`${removed}`, ...direct]);
 });
 
-test("a node stays at the address at which it has joined, which may be that of a NAT, also if a worker claims it", async () => {
+test("a node keeps using its join address (possibly a NAT), even if a worker claims it", async () => {
   for (const at of [forged, worker])
     assert.deepEqual(
       await callsWith({ at, heard: recorded, joinedAt: at }),

@@ -14,17 +14,19 @@ import { MemoryHost } from "./memory-host.ts";
 
 export { MemoryHost };
 
-/** A request that a manager has granted, or a message of its stream of records. */
+/** A successful manager RPC, or one message on a record stream. */
 export interface Exchange {
   readonly caller: MemoryHost;
   readonly manager: MemoryHost;
-  /** The method and the path of the route, such as `POST /v1/tasks`. */
+  /** The route's method and path, such as `POST /v1/tasks`. */
   readonly operation: string;
   readonly body?: unknown;
   readonly answer: unknown;
 }
 
-/** Hosts in memory that form a cluster over a simulated network. Time passes only by `time.run()` and {@link during}. */
+/**
+ * An in-memory cluster on a simulated network. Time advances only through `time.run()` and {@link during}.
+ */
 export class MemoryCluster {
   readonly time = new ClusterTime();
   readonly features: readonly ClusterFeature[];
@@ -32,15 +34,15 @@ export class MemoryCluster {
   readonly network: MemoryNetwork;
   readonly hosts: MemoryHost[] = [];
   readonly wireguard = new MemoryWireguard(this);
-  /** Returns further drivers for a daemon that starts. */
+  /** Returns additional drivers for a starting daemon. */
   driversOf: (host: MemoryHost) => Partial<Pick<ControllerParts, "drivers" | "ipamDrivers">> = () => ({});
-  /** What the nodes logged. */
+  /** Log lines from all nodes. */
   readonly log: string[] = [];
-  /** Fires when a manager has answered, also if the answer gets lost. */
+  /** Fires when a manager responds, even if the response is then lost. */
   readonly exchanges = new Events<Exchange>();
-  /** The largest packets between two hosts, in bytes, by {@link pairOf}. Undefined if a firewall drops echoes. */
+  /** Path MTUs in bytes, keyed by {@link pairOf}. Undefined simulates a firewall that drops pings. */
   readonly mtus = new Map<string, number | undefined>();
-  /** The directions in which packets are dropped, each as "FROM TO". */
+  /** Directions in which packets are dropped, as "FROM TO". */
   readonly #cuts = new Set<string>();
   readonly #blocked = new Set<MemoryHost>();
   readonly #brokenConnections = new Set<() => void>();
@@ -52,7 +54,7 @@ export class MemoryCluster {
     this.network.partition((from, to) => this.#drops(from.address, to.address));
   }
 
-  /** Lets the time pass until `work` has ended, and returns its result. Throws after 100 s of virtual time. */
+  /** Advances time until `work` settles and returns its result. Throws after 100 virtual seconds. */
   async during<T>(work: Promise<T>): Promise<T> {
     let isDone = false;
     const watch = () => {
@@ -66,7 +68,7 @@ export class MemoryCluster {
     return work;
   }
 
-  /** Starts a host. The first one creates the cluster, the others join it at the first one with `role`. */
+  /** Starts a host. The first creates the cluster, and later hosts join through it with `role`. */
   async add(role: Role = "worker"): Promise<MemoryHost> {
     const host = new MemoryHost(this, this.hosts.length + 1);
     this.hosts.push(host);
@@ -91,18 +93,18 @@ export class MemoryCluster {
     );
   }
 
-  /** Returns the address from which a host sends to another one. */
+  /** Returns the source address a host uses to reach `to`. */
   sourceOf(host: MemoryHost, to: string): IpAddress {
     if (!isInTunnel(to)) return host.address;
     return (host.isUp ? host.node.records.own?.address : undefined) ?? host.address;
   }
 
-  /** Whether packets between two hosts are dropped in at least one direction, so that no connection works. */
+  /** Whether packets between two hosts are dropped in either direction, which breaks TCP. */
   isCut(one: IpAddress, other: IpAddress): boolean {
     return this.#drops(one, other) || this.#drops(other, one);
   }
 
-  /** Whether a host can have a connection to the managers' port of another host at `address`, or to its own. */
+  /** Whether `from` can connect to the manager port of `to` (possibly itself) at `address`. */
   canCall(from: MemoryHost, to: MemoryHost, address: string = to.address): boolean {
     if (isInTunnel(address)) return !this.isCut(this.sourceOf(from, address), parseAddress(address));
     return (
@@ -110,37 +112,40 @@ export class MemoryCluster {
     );
   }
 
-  /** Drops the packets between two hosts. With `oneWay`, datagrams from `other` to `one` still arrive. Connections fail either way. */
+  /**
+   * Partitions two hosts. With `oneWay`, datagrams from `other` to `one` still arrive, but TCP fails in both
+   * directions.
+   */
   cut(one: MemoryHost, other: MemoryHost, { oneWay = false } = {}): void {
     this.#cuts.add(`${one.address} ${other.address}`);
     if (!oneWay) this.#cuts.add(`${other.address} ${one.address}`);
     this.breakConnections();
   }
 
-  /** Lets a host's connections to the managers' port fail, also those to its own manager. Gossip and etcd go on. */
+  /** Blocks a host's connections to all managers, even its own. Gossip and etcd are unaffected. */
   block(host: MemoryHost): void {
     this.#blocked.add(host);
     this.breakConnections();
   }
 
-  /** Ends all cuts and blocks. */
+  /** Removes all partitions and blocks. */
   heal(): void {
     this.#cuts.clear();
     this.#blocked.clear();
   }
 
-  /** Returns what a host finds out about the size of packets on a path, in bytes; see {@link mtus}. */
+  /** Returns the result of path MTU discovery, in bytes. See {@link mtus}. */
   pathMtu({ from, to, linkMtu }: Path): number | undefined {
     const pair = pairOf(from, to);
     return this.mtus.has(pair) ? this.mtus.get(pair) : linkMtu;
   }
 
-  /** Ends the connections to managers that a cut or a crash interrupts. */
+  /** Closes the manager connections affected by a partition or crash. */
   breakConnections(): void {
     for (const end of [...this.#brokenConnections]) end();
   }
 
-  /** Calls `end` when connections may have broken, until the returned function is called. */
+  /** Calls `end` whenever connections may have broken. Returns an unsubscribe function. */
   onBreak(end: () => void): () => void {
     this.#brokenConnections.add(end);
     return () => this.#brokenConnections.delete(end);
@@ -156,7 +161,7 @@ export class MemoryCluster {
   }
 }
 
-/** Returns a key for two hosts by their addresses, in any order. */
+/** Returns an order-independent key for a pair of addresses. */
 export function pairOf(one: IpAddress, other: IpAddress): string {
   return [one, other].sort().join(" ");
 }

@@ -18,18 +18,18 @@ import { isInTunnel } from "../wireguard/memory-wireguard.ts";
 import { type Caller, MemoryLine, timeoutMs, unreachable } from "./memory-line.ts";
 import type { MemoryServer } from "./memory-server.ts";
 
-/** Who calls which manager. */
+/** The caller and target of a manager RPC. */
 export interface Call extends Caller {
   /** The manager's address. */
   readonly address: string;
-  /** Absent while the node joins. */
+  /** Absent until the node has joined. */
   readonly credentials?: NodeCredentials;
   readonly daemon?: string;
-  /** Says which managers were removed from the cluster. */
+  /** Whether a manager has been removed from the cluster. */
   readonly isRemoved: (id: Id) => boolean;
 }
 
-/** Returns a node's connection to a manager in memory. */
+/** Returns an in-memory connection from a node to a manager. */
 export function memoryConnection(call: Call): ManagerConnection {
   return {
     records: (signal, Known = "") => records(call, signal, Known),
@@ -49,7 +49,7 @@ export function memoryConnection(call: Call): ManagerConnection {
   };
 }
 
-/** Lets a node join a cluster in memory, as joinCluster() does. */
+/** The in-memory equivalent of `joinCluster`. */
 export async function joinInMemory(call: Call, token: string, Node: NodeFacts): Promise<Admission> {
   const { key, request: SigningRequest } = await createSigningRequest();
   const joined = await request<Joined>(call, {
@@ -65,7 +65,6 @@ export async function joinInMemory(call: Call, token: string, Node: NodeFacts): 
   };
 }
 
-/** A request, with the method and path of its route. */
 interface Request {
   readonly method: string;
   readonly path: string;
@@ -75,11 +74,11 @@ interface Request {
   readonly signal?: AbortSignal;
 }
 
-/** How long a node waits for the answer to a heartbeat, in ms, as in manager-client.ts. */
+/** Heartbeat RPC timeout in ms. Matches `manager-client.ts`. */
 const quickMs = 3000;
 const never = new AbortController().signal;
 
-/** Lets the manager's real route admit, check and answer a request. */
+/** Authorizes, validates and handles a request using the real manager route. */
 async function answer<T>(
   session: NodeSession,
   { method, path, reference = "", token = "", body, signal = never }: Request,
@@ -88,10 +87,12 @@ async function answer<T>(
     serverRoutes(session.manager.features).find((one) => one.method === method && one.path === path) ??
     assert.fail(path);
   await route.admit?.(session, { token, bodyBytes: JSON.stringify(body)?.length ?? 0 });
-  return route.run(session, { reference, query: undefined, body: route.body?.parse(body), signal }) as T; // each caller names its route's answer
+  return route.run(session, { reference, query: undefined, body: route.body?.parse(body), signal }) as T; // callers specify the response type
 }
 
-/** Every request goes through this function. Throws the manager's errors, those of {@link MemoryLine}, and NOT_A_MANAGER. */
+/**
+ * Sends a request with a timeout. Throws the manager's error, a {@link MemoryLine} error, or NOT_A_MANAGER.
+ */
 function request<T>(call: Call, sent: Request, patienceMs = timeoutMs): Promise<T> {
   return new Promise<T>((resolve, reject) => {
     const cancel = call.life.timers.after(patienceMs, () => reject(unreachable(call.address)));
@@ -114,7 +115,7 @@ async function* records(call: Call, signal: AbortSignal, Known: string): AsyncIt
   const end = () => ended.abort();
   const line = await MemoryLine.open(call, call.address, end);
   signal.addEventListener("abort", end);
-  // The caller can end the stream at once, also while the manager's host is silent.
+  // Aborting closes the stream immediately, even if the manager's host is unresponsive.
   const aborted = once(signal, "abort").then(() => ({ done: true }) as const);
   let stream: AsyncIterator<RecordChanges> | undefined;
   try {
@@ -137,11 +138,11 @@ async function* records(call: Call, signal: AbortSignal, Known: string): AsyncIt
     signal.removeEventListener("abort", end);
     end();
     line.close();
-    void stream?.return?.(); // nobody waits for it, because a dead manager's stream never returns
+    void stream?.return?.(); // not awaited, because a dead manager's stream never returns
   }
 }
 
-/** Lets the test see an answer, and returns it. */
+/** Emits a response to `cluster.exchanges` and returns it. */
 function shown<T>(
   { cluster, host }: Call,
   { target }: MemoryLine,
@@ -152,7 +153,7 @@ function shown<T>(
   return answer;
 }
 
-/** Returns the server's session for the caller. Throws NOT_A_MANAGER if the server's certificate is not that of a manager. */
+/** Simulates the TLS handshake. Throws NOT_A_MANAGER if the server has no manager certificate. */
 function shakeHands(
   { cluster, host, address, credentials, isRemoved }: Call,
   server: MemoryServer,

@@ -3,37 +3,37 @@ import type { Timers } from "../../../src/gossip/index.ts";
 import type { StoredVolume } from "../../../src/services/agent/executor.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
 
-/** The container of a task on a host in memory. */
+/** A simulated task container. */
 export interface MemoryContainer {
   readonly task: Id;
   readonly service: Id;
   readonly slot: number;
-  /** When a manager created the task, in ms since 1970. */
+  /** When the task was created, in ms since the Unix epoch. */
   readonly created: number;
-  /** Also the name of its sandbox. */
+  /** Also used as the sandbox name. */
   readonly name: string;
-  /** The variables, each as NAME=value. */
+  /** Environment variables, as NAME=value. */
   readonly env: readonly string[];
-  /** The exit status. Undefined while the container runs, and null if it has ended without a status. */
+  /** The exit code. Undefined while running, and null if the code is unknown. */
   readonly status?: number | null;
 }
 
-/** The start or the end of a container. */
+/** A container start or stop event. */
 export interface ContainerEvent extends MemoryContainer {
   readonly event: "start" | "stop";
   /** The virtual time, in ms. */
   readonly time: number;
 }
 
-/** The containers of a host in memory. They outlive its daemon. */
+/** A simulated host's containers, which outlive its daemon. */
 export class MemoryContainers {
   /** The host's named volumes. */
   readonly volumes = new Map<string, StoredVolume>();
-  /** Fires when a container has started. */
+  /** Fires when a container starts. */
   readonly starts = new Events<MemoryContainer>();
-  /** Fires when a container has ended. */
+  /** Fires when a container exits. */
   readonly ends = new Events<MemoryContainer>();
-  /** The names of the sandboxes that were opened for tasks and may still exist. A crash can leave one without a container. */
+  /** Names of task sandboxes that may still exist. A crash can leave one without a container. */
   readonly sandboxes = new Set<string>();
   readonly #time: Timers;
   readonly #containers = new Map<string, MemoryContainer>();
@@ -43,12 +43,12 @@ export class MemoryContainers {
     this.#time = time;
   }
 
-  /** All starts and stops, the oldest first. */
+  /** All start and stop events, oldest first. */
   get history(): readonly ContainerEvent[] {
     return this.#history;
   }
 
-  /** Returns the containers that were not removed, also those that have ended. */
+  /** Returns all containers, including exited ones. */
   all(): readonly MemoryContainer[] {
     return [...this.#containers.values()];
   }
@@ -67,7 +67,7 @@ export class MemoryContainers {
     this.starts.emit(container);
   }
 
-  /** Ends a task's command. Does nothing if it does not run. */
+  /** Marks a task's container as exited. No-op if it is not running. */
   exit(task: string, status: number | null): void {
     const container = this.get(task);
     if (container === undefined || container.status !== undefined) return;
@@ -76,7 +76,7 @@ export class MemoryContainers {
     this.ends.emit(ended);
   }
 
-  /** Forgets a container that has ended. */
+  /** Removes an exited container. */
   remove(task: string): void {
     this.#containers.delete(task);
   }

@@ -3,12 +3,12 @@ import { type EtcdAnswers, EtcdClient, type EtcdNews } from "../../../src/store/
 import type { EtcdHistory, EtcdTransaction, KeyRange } from "./etcd-history.ts";
 import type { EtcdData, MemoryEtcd } from "./memory-etcd.ts";
 
-/** How long a call, its answer, and the news of a commit are under way, in ms. */
+/** One-way latency of requests, responses and watch events, in ms. */
 const wayMs = 1;
-/** How often a watch that lags looks whether its member has a quorum again, in ms. */
+/** How often a stalled watch checks whether its member has regained quorum, in ms. */
 const catchUpMs = 100;
 
-/** The fields of all calls. Each call has some of them. */
+/** The request fields of all calls combined. Each call uses a subset. */
 interface Body extends KeyRange, EtcdTransaction {
   readonly ID: string;
   readonly TTL: number;
@@ -35,7 +35,7 @@ const handlers: Handlers = {
   "cluster/member/remove": ({ members }, { ID }, etcd) => members.remove(ID, (id) => etcd.reaches(id)),
 };
 
-/** A daemon's client of its host's {@link MemoryEtcd}. It replaces every method of the real class that uses a socket. */
+/** A client for the host's {@link MemoryEtcd}. Overrides every method that uses a socket. */
 export class MemoryEtcdClient extends EtcdClient {
   readonly #etcd: MemoryEtcd;
   readonly #clock: Clock;
@@ -46,7 +46,7 @@ export class MemoryEtcdClient extends EtcdClient {
     this.#clock = clock;
   }
 
-  /** Fails at once if etcd does not run or is a learner, and after `timeoutMs` if it has no quorum. */
+  /** Fails immediately if etcd is stopped or a learner, and after `timeoutMs` if it has no quorum. */
   override async call<Path extends keyof EtcdAnswers>(
     path: Path,
     body: object = {},
@@ -59,15 +59,15 @@ export class MemoryEtcdClient extends EtcdClient {
       if ("serializable" in body) return handlers[path](this.#applied(), body as Body, this.#etcd); // as below
       const data = this.#voter();
       if (!this.#etcd.hasQuorum) return await this.#timeOut(deadline);
-      const answer = handlers[path](data, body as Body, this.#etcd); // weft sends the fields that the path needs
+      const answer = handlers[path](data, body as Body, this.#etcd); // callers send the required fields
       await this.#clock.sleep(wayMs);
-      return this.#etcd.hasQuorum ? answer : await this.#timeOut(deadline); // the call has taken effect all the same
+      return this.#etcd.hasQuorum ? answer : await this.#timeOut(deadline); // applied even if the call times out
     } catch (cause) {
       throw new WeftError("STORE", `etcd failed at ${path}: ${messageOf(cause)}`, { cause });
     }
   }
 
-  /** Lags while the member has no quorum. */
+  /** Stalls while the member has no quorum. */
   override async *watch(request: object, signal: AbortSignal): AsyncIterable<EtcdNews> {
     const { start_revision, ...range } = request as KeyRange & { readonly start_revision: number }; // EtcdStore sends these
     const { history } = this.#voter();
@@ -104,7 +104,7 @@ export class MemoryEtcdClient extends EtcdClient {
   }
 }
 
-/** Resolves after the next commit, or when `signal` fires. */
+/** Resolves after the next commit, or when `signal` aborts. */
 function nextCommit({ changes }: EtcdHistory, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const end = () => {

@@ -6,7 +6,7 @@ import { EtcdHistory } from "./etcd-history.ts";
 import { EtcdMembers } from "./etcd-members.ts";
 import { MemoryEtcdClient } from "./memory-etcd-client.ts";
 
-/** What an etcd has on its disk: its id, and the cluster that it belongs to. */
+/** An etcd member's persistent state: its ID and its cluster. */
 export interface EtcdData {
   readonly id: string;
   readonly members: EtcdMembers;
@@ -14,49 +14,50 @@ export interface EtcdData {
 }
 
 /**
- * The etcd of a host in memory. There is no Raft: all members share one history, and a member answers while it runs and reaches a
- * majority of the voters. So there are no elections in etcd, and leases also expire while no member has a quorum.
+ * A fake etcd member. There is no Raft: all members share one history, and a running member serves requests
+ * if it can reach a majority of voters. Unlike real etcd, there are no elections, and leases expire even
+ * without quorum.
  */
 export class MemoryEtcd {
-  /** Set while a learner has received the commits, but has applied only these. */
+  /** Simulates a lagging learner: it has received all commits but applied only this history. */
   backlog: EtcdHistory | undefined;
   readonly #time: Timers;
   readonly #neighbours: () => readonly MemoryEtcd[];
   #data: EtcdData | undefined;
-  /** Set while etcd runs. */
+  /** Set while etcd is running. */
   #config: EtcdConfig | undefined;
 
-  /** `neighbours` returns the etcds of all hosts that exchange packets with this host in both directions, its own included. */
+  /** `neighbours` returns the members with two-way connectivity to this host, including itself. */
   constructor(time: Timers, neighbours: () => readonly MemoryEtcd[]) {
     this.#time = time;
     this.#neighbours = neighbours;
   }
 
-  /** The member's data while it runs. Undefined also before it has found its cluster, and after its removal. */
+  /** The member's data. Undefined if it is stopped, has not joined yet, or has been removed. */
   get running(): EtcdData | undefined {
     const data = this.#data;
     return this.#config !== undefined && data?.members.get(data.id) !== undefined ? data : undefined;
   }
 
-  /** Whether this member runs and reaches a majority of the voters. */
+  /** Whether this member is running and can reach a majority of voters. */
   get hasQuorum(): boolean {
     return this.running?.members.hasQuorum((id) => this.reaches(id)) ?? false;
   }
 
-  /** Whether another member of the same cluster runs, and exchanges packets with this one. */
+  /** Whether the given member of this cluster is running and reachable. */
   reaches(id: string): boolean {
     return this.#neighbours().some(
       ({ running }) => running?.id === id && running.members === this.#data?.members,
     );
   }
 
-  /** Returns a daemon's handle of this etcd. etcd ends with the daemon. */
+  /** Returns a process handle for a daemon. etcd stops when that daemon dies. */
   processOf(life: DaemonLife): EtcdProcess {
     life.atEnd(() => this.stop());
     return new MemoryEtcdProcess(this, life);
   }
 
-  /** Starts etcd unless it runs. Without data, it founds a cluster or looks for its peers. */
+  /** Starts etcd if needed. A member without data bootstraps a cluster or joins its peers. */
   run(config: EtcdConfig): void {
     this.#config = config;
     if (this.#data === undefined && config.newCluster !== undefined)
@@ -64,7 +65,7 @@ export class MemoryEtcd {
     this.findCluster();
   }
 
-  /** Lets an etcd without data ask its peers for its member. A real one tries this at each of its restarts. */
+  /** Tries to join through the configured peers if there is no data, as etcd does on each start. */
   findCluster(): void {
     if (this.#data !== undefined || this.#config === undefined) return;
     const urls = [...this.#config.peers.values()];
@@ -77,7 +78,7 @@ export class MemoryEtcd {
     this.#config = undefined;
   }
 
-  /** Ends etcd and deletes its data. */
+  /** Stops etcd and deletes its data. */
   erase(): void {
     this.stop();
     this.#data = undefined;
@@ -93,7 +94,7 @@ export class MemoryEtcd {
   }
 }
 
-/** Replaces every method of the real class that uses a file or a process. */
+/** Overrides every `EtcdProcess` method that touches files or processes. */
 class MemoryEtcdProcess extends EtcdProcess {
   override readonly client: MemoryEtcdClient;
   readonly #etcd: MemoryEtcd;

@@ -8,31 +8,30 @@ import type { FilledTask } from "../../../src/services/placeholders.ts";
 import type { DaemonLife } from "./daemon-life.ts";
 import type { MemoryContainer, MemoryContainers } from "./memory-containers.ts";
 
-/** The parts of a host that {@link MemoryExecutor} uses. */
 export interface MemoryExecutorInit {
   readonly containers: MemoryContainers;
   readonly controller: Controller;
   readonly life: DaemonLife;
-  /** Takes the errors for which nobody waits. */
+  /** Receives errors from background work. */
   readonly onError: (error: unknown) => void;
 }
 
-/** How long a command takes to start, and to end after a signal, in ms. */
+/** How long a container takes to start, or to exit after a signal, in ms. */
 const commandMs = 10;
-/** The pause before a sandbox that could not be closed is closed again, in ms. */
+/** Delay before retrying a failed sandbox cleanup, in ms. */
 const retryMs = 1000;
-/** The exit statuses after SIGTERM and SIGKILL. */
+/** Exit codes for SIGTERM and SIGKILL. */
 export const terminated = 143;
 export const killed = 137;
-/** No process has this id: PID_MAX_LIMIT in include/linux/threads.h. */
+/** A PID that no process can have: PID_MAX_LIMIT in include/linux/threads.h. */
 const noProcess = 4_194_304;
 
 /**
- * Runs tasks on a host in memory. A container has a real sandbox of the host's controller while it runs. It passes every health
- * check, writes nothing, and opens no port. So a service with published TCP ports needs a health check to start quickly.
+ * Runs tasks as simulated containers, each with a real sandbox. They pass every health check, produce no
+ * output and never listen, so a service with published TCP ports needs a health check to start quickly.
  */
 export class MemoryExecutor implements Executor {
-  /** A host in memory has no engine, so its runtime gets all tasks. */
+  /** Simulated hosts have no container engine, so all tasks use the built-in runtime. */
   readonly isAdded = false;
   readonly #init: MemoryExecutorInit;
 
@@ -40,7 +39,7 @@ export class MemoryExecutor implements Executor {
     this.#init = init;
   }
 
-  /** Closes the sandboxes whose containers do not run, now and whenever one ends, as the daemon's ContainerManager does. */
+  /** Closes the sandboxes of stopped containers, now and on each exit, like `ContainerManager`. */
   async restore(): Promise<void> {
     const { containers, life, onError } = this.#init;
     const close = (name: string): Promise<void> =>
@@ -61,7 +60,7 @@ export class MemoryExecutor implements Executor {
     return this.#init.containers.all().map(({ task }) => task);
   }
 
-  /** Every image exists, except those with the tag `typo`. */
+  /** Succeeds for any image not tagged `typo`. */
   async pull(image: string): Promise<void> {
     if (image.endsWith(":typo")) throw new WeftError("IMAGE_UNAVAILABLE", "manifest unknown");
   }

@@ -30,7 +30,7 @@ import { MemoryEtcd } from "./memory-etcd.ts";
 import { MemoryExecutor } from "./memory-executor.ts";
 import { MemoryServer } from "./memory-server.ts";
 
-/** A daemon that runs. */
+/** A running daemon. */
 interface Daemon {
   readonly life: DaemonLife;
   readonly node: ClusterNode;
@@ -40,17 +40,17 @@ interface Daemon {
   readonly agent?: TaskAgent;
 }
 
-/** A host in memory. */
+/** A simulated host that runs the real cluster code against an in-memory kernel and store. */
 export class MemoryHost {
   readonly name: string;
   readonly address: IpAddress;
   readonly kernel = new TwinKernel();
-  /** The containers of the host's tasks. */
+  /** The host's task containers. */
   readonly containers: MemoryContainers;
   readonly etcd: MemoryEtcd;
-  /** Whether another program of the host uses the port of the gossip. */
+  /** Simulates another process holding the gossip port. */
   isGossipPortTaken = false;
-  /** Whether the host's store refuses all writes. */
+  /** Makes all store writes fail with DISK_FULL. */
   isDiskFull = false;
   readonly #cluster: MemoryCluster;
   readonly facts: TwinFacts;
@@ -92,38 +92,38 @@ export class MemoryHost {
     return this.#running.policies;
   }
 
-  /** Returns the daemon's jobs that fail, each as `NAME: REASON`. */
+  /** Returns the daemon's failing jobs, as `NAME: REASON`. */
   failingJobs(): readonly string[] {
     return this.#running.jobs.failing().map(({ name, error }) => `${name}: ${messageOf(error)}`);
   }
 
-  /** Whether the daemon runs. */
+  /** Whether the daemon is running. */
   get isUp(): boolean {
     return this.#daemon !== undefined;
   }
 
-  /** Whether the host has power. */
+  /** Whether the host is powered on. */
   get isOn(): boolean {
     return this.#isOn;
   }
 
-  /** The manager's server, while the host serves. */
+  /** The manager server, if this host is running one. */
   get server(): MemoryServer | undefined {
     return this.#server;
   }
 
-  /** Everything that the host's daemons have written. It exists also while the host is down. */
+  /** The host's persistent state. Accessible even while the host is down. */
   get store(): Store {
     if (this.#store === undefined) throw new Error(`${this.name} never started`);
     return new FolderStore(this.#store, diskFolder);
   }
 
-  /** The records of a cluster's only manager. Several managers have them in etcd. */
+  /** The manager store of a single-manager cluster. Multi-manager clusters use etcd instead. */
   get managerStore(): Store {
     return ownStores(this.store, this.node.member).used;
   }
 
-  /** Starts the daemon, and powers the host on if necessary. The time has to pass meanwhile. */
+  /** Starts the daemon, powering the host on if needed. The caller must advance virtual time. */
   async start(): Promise<void> {
     this.#isOn = true;
     const { time, random } = this.#cluster;
@@ -156,8 +156,8 @@ export class MemoryHost {
   }
 
   /**
-   * Ends the daemon and its etcd at once, without any preparation. The kernel's objects, the records and the containers stay.
-   * Calls into the daemon that are under way may never return.
+   * Kills the daemon and its etcd without cleanup. Kernel state, records and containers survive. In-flight
+   * calls into the daemon may never return.
    */
   async kill(): Promise<void> {
     const ended = this.#running.life.end();
@@ -167,7 +167,7 @@ export class MemoryHost {
     await ended;
   }
 
-  /** Ends the daemon in order, as `weft down` does. The time passes meanwhile. */
+  /** Stops the daemon gracefully, like `weft down`. Advances virtual time. */
   async stop(reason: "restart" | "shutdown" = "restart"): Promise<void> {
     const { node, agent } = this.#running;
     if (reason === "shutdown" && agent !== undefined) await this.#cluster.during(agent.stopWriters());
@@ -176,7 +176,10 @@ export class MemoryHost {
     await this.kill();
   }
 
-  /** Cuts the power. The daemon dies, the containers end without a status, the kernel forgets everything, and no packet passes. */
+  /**
+   * Simulates power loss: the daemon dies, containers stop without an exit code, kernel state is lost, and
+   * all packets are dropped.
+   */
   async powerOff(): Promise<void> {
     this.#isOn = false;
     if (this.isUp) await this.kill();
@@ -185,7 +188,7 @@ export class MemoryHost {
     this.facts.namespaces.set(this.#base.hostNetnsPath, `after reboot ${++this.#reboots}`);
   }
 
-  /** With WireGuard, etcd talks inside the tunnel. */
+  /** With WireGuard, etcd peers communicate through the tunnel. */
   get #addressOfEtcd(): IpAddress {
     const own = this.#daemon?.node.records.own;
     return own?.wireguard === undefined ? this.address : own.address;

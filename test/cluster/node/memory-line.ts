@@ -12,21 +12,21 @@ export interface Caller {
   readonly life: DaemonLife;
 }
 
-/** How long a message is under way, in ms. */
+/** One-way message latency, in ms. */
 const wayMs = 1;
-/** How long a node waits for a connection or an answer, in ms, as in manager-client.ts. */
+/** Connect and response timeout in ms. Matches `manager-client.ts`. */
 export const timeoutMs = 10_000;
 
 /**
- * A TCP connection to a manager's server in memory. The caller learns at once of a cut, a block and a dead daemon. It learns of a
- * host without power only by waiting in vain.
+ * A simulated TCP connection to a manager. Partitions, blocked ports and daemon crashes fail immediately,
+ * while a powered-off host causes a timeout.
  */
 export class MemoryLine {
   readonly server: MemoryServer;
   /** The server's host. */
   readonly target: MemoryHost;
   readonly #life: DaemonLife;
-  /** Rejects when the caller notices that the connection is broken. */
+  /** Rejects when the caller detects that the connection is broken. */
   readonly #loss: Promise<never>;
   readonly #forget: () => void;
   #isBroken = false;
@@ -45,7 +45,7 @@ export class MemoryLine {
     this.#loss = new Promise((_resolve, reject) => {
       lose = reject;
     });
-    this.#loss.catch(() => {}); // carry() throws it, but nothing may be under way at that moment
+    this.#loss.catch(() => {}); // avoids an unhandled rejection when nothing is in flight
     this.#forget = cluster.onBreak(() => {
       if (!life.isOver && target.server === server && cluster.canCall(host, target, address)) return;
       this.#isBroken = true;
@@ -57,7 +57,7 @@ export class MemoryLine {
     });
   }
 
-  /** Connects to the manager at an address. Calls `hangUp` if the connection breaks later. Throws MANAGER_UNREACHABLE. */
+  /** Connects to a manager or throws MANAGER_UNREACHABLE. Calls `hangUp` on a later disconnect. */
   static async open(caller: Caller, address: string, hangUp = () => {}): Promise<MemoryLine> {
     const { cluster, host, life } = caller;
     await life.clock.sleep(wayMs);
@@ -68,7 +68,10 @@ export class MemoryLine {
     throw unreachable(address);
   }
 
-  /** Brings the server's answer or error to the caller. Throws RESPONSE_LOST or MANAGER_UNREACHABLE if the connection breaks first. */
+  /**
+   * Delivers the server's response or error. Throws RESPONSE_LOST or MANAGER_UNREACHABLE if the connection
+   * breaks first.
+   */
   carry<T>(answer: Promise<T>): Promise<T> {
     const arrived = answer.finally(async () => {
       await this.#life.clock.sleep(wayMs);
@@ -82,7 +85,7 @@ export class MemoryLine {
   }
 }
 
-/** Returns the error for a manager that is silent or refuses connections. */
+/** Returns the error for a manager connection that times out or is refused. */
 export function unreachable(address: string): WeftError {
   return new WeftError("MANAGER_UNREACHABLE", `no manager answers at ${address}`);
 }

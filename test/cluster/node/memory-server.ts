@@ -6,45 +6,44 @@ import type { ManagerServerOptions } from "../../../src/cluster/manager/serve-ma
 import type { Clock } from "../../../src/core/index.ts";
 import type { StoreReader } from "../../../src/store/index.ts";
 
-/** The certificates that were read, by their PEM. Reading one takes longer than most requests. */
+/** Parsed certificates, keyed by PEM. Parsing takes longer than most requests. */
 const read = new Map<string, PeerCertificate>();
-/** One socket for each certificate, so that all servers together check its signature once. */
+/** One fake socket per certificate, so its signature is verified only once across all servers. */
 const sockets = new Map<string | undefined, TLSSocket>();
 
-/** A manager's server in memory. The real NodeSession answers. */
+/** An in-memory manager server that handles requests with the real `NodeSession`. */
 export class MemoryServer {
   readonly #parts: SessionParts;
-  /** The server's own certificate (PEM). */
+  /** The server certificate (PEM). */
   certificate: string;
 
   constructor({ manager, credentials, quorum }: ManagerServerOptions, clock: Clock) {
-    const log = { warn: () => {} }; // the refused node logs the same error
+    const log = { warn: () => {} }; // the client logs the same error
     this.#parts = sessionParts(manager, clock, log, quorum ?? (() => new AbortController().signal));
     this.certificate = credentials.certificate;
   }
 
-  /** The certificate as a node sees it. */
+  /** The server certificate as presented to clients. */
   get identity(): PeerCertificate {
     return parse(this.certificate);
   }
 
-  /** The certificates of the cluster's CAs (PEM). */
+  /** The cluster's CA certificates (PEM). */
   get ca(): string {
     return this.#parts.manager.authority.ca;
   }
 
-  /** The manager's records. */
   get records(): StoreReader {
     return this.#parts.manager.store;
   }
 
-  /** Returns the session of a new connection. A node that joins has no certificate. */
+  /** Returns the session for a new connection. Joining nodes have no certificate. */
   accept(source: string, certificate: string | undefined): NodeSession {
     const fake = {
       getPeerX509Certificate: () =>
         certificate === undefined ? undefined : new X509Certificate(certificate),
     };
-    const socket = sockets.get(certificate) ?? (fake as TLSSocket); // peerOf() reads nothing else of a socket
+    const socket = sockets.get(certificate) ?? (fake as TLSSocket); // peerOf() calls no other methods
     sockets.set(certificate, socket);
     return new NodeSession(this.#parts, { source, peer: (ca) => peerOf(socket, ca, this.#parts.clock) });
   }

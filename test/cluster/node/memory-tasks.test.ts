@@ -1,4 +1,4 @@
-// Services in a cluster in memory, with the real agent and containers in memory.
+// Tests services on an in-memory cluster, using the real task agent and simulated containers.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -6,7 +6,7 @@ import { ServiceSpec } from "../../../src/api/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
-/** Returns a cluster of three hosts, each with one task of a service on the network `front`. */
+/** Creates a three-host cluster running one replica per host on the network `front`. */
 async function threeReplicas() {
   const cluster = new MemoryCluster("tasks");
   const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
@@ -21,7 +21,7 @@ async function threeReplicas() {
   return { cluster, hosts };
 }
 
-/** Returns how many backends on other hosts take a host's connections. */
+/** Returns the number of active remote backends that a host sees. */
 function backendsSeenBy({ controller }: MemoryHost): number {
   const remotes = controller.remotes(controller.network("front").id);
   return remotes.filter(({ backend, silent }) => (backend?.weight ?? 0) > 0 && silent !== true).length;
@@ -31,7 +31,7 @@ function tasksOn({ containers }: MemoryHost): readonly string[] {
   return containers.running().map(({ task }) => task);
 }
 
-test("a service gets its replicas, the other hosts see its backends, and its removal leaves nothing", async () => {
+test("starts replicas, propagates their backends, and cleans up when the service is removed", async () => {
   const { cluster, hosts } = await threeReplicas();
   for (const host of hosts) {
     const environments = host.containers.running().map(({ env }) => env);
@@ -72,7 +72,7 @@ test("a container outlives its daemon", async () => {
   assert.deepEqual([hosts.map(tasksOn), backendsSeenBy(one)], [before, 2]);
 });
 
-test("the task of a host without power starts elsewhere, and the host returns without it", async () => {
+test("reschedules a powered-off host's task, and the host reboots without it", async () => {
   const { cluster, hosts } = await threeReplicas();
   const [, two] = hosts;
   await two.powerOff();

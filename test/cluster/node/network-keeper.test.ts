@@ -3,12 +3,12 @@ import { test } from "node:test";
 import { WeftError } from "../../../src/core/index.ts";
 import { Company, create, withDriver } from "../plugins/company.ts";
 
-test("a driver that hangs holds up no update of its node, and is asked only once meanwhile", async () => {
+test("a hung driver does not block node updates and is not called again while pending", async () => {
   const company = new Company();
   const scene = await company.scene(2);
   let [calls, release] = [0, () => {}];
   company.onCreation = () => {
-    if (++calls < 2) return undefined; // the manager's own host comes first
+    if (++calls < 2) return undefined; // the first call is on the manager
     return new Promise<void>((resolve) => {
       release = resolve;
     });
@@ -24,7 +24,7 @@ test("a driver that hangs holds up no update of its node, and is asked only once
   assert.deepEqual([calls, isHere()], [2, true]);
 });
 
-test("a host that lacks something for a network has no failing job, unlike one whose driver fails", async () => {
+test("reports a missing network prerequisite in node health, and a driver error as a failing job", async () => {
   const company = new Company();
   const scene = await company.scene(2);
   const { node } = scene.host(2);

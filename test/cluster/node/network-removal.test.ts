@@ -14,7 +14,7 @@ async function create(scene: ServiceScene, name: string, subnet?: string) {
   return given[0]?.subnet;
 }
 
-test("a network stays while a node uses it, also with force, and goes when nodes have only spare addresses", async () => {
+test("active endpoints block network removal even with force, but spare addresses do not", async () => {
   const scene = await ServiceScene.create();
   await scene.run(2, "box");
   for (const force of [false, true])
@@ -24,11 +24,11 @@ test("a network stays while a node uses it, also with force, and goes when nodes
   assert.equal(await create(scene, "front"), "10.0.0.0/24");
 });
 
-test("of a container's start and its network's removal, only one succeeds", async () => {
+test("when a container start races with network removal, exactly one succeeds", async () => {
   const scene = await ServiceScene.create();
   const outcomes = new Set<string>();
   for (const ms of [-5, 0, 1, 2, 3, 5, 18, 19, 20, 21, 30]) {
-    await scene.run(2, "first"); // the node has spare addresses afterwards, and need not ask
+    await scene.run(2, "first"); // prefetch addresses so the next start needs no RPC
     const { controller } = scene.host(2);
     await scene.cluster.during(controller.sandbox("first").delete());
     const network = controller.network("front");
@@ -50,7 +50,7 @@ test("of a container's start and its network's removal, only one succeeds", asyn
 });
 
 for (const end of ["returns", "is removed"])
-  test(`a silent node's network goes only by force, and its subnet stays taken until the node ${end}`, async () => {
+  test(`force-removing a network used by an unreachable node reserves its subnet until the node ${end}`, async () => {
     const scene = await ServiceScene.create();
     await scene.run(2, "box");
     await scene.host(2).kill();
@@ -73,7 +73,7 @@ for (const end of ["returns", "is removed"])
     assert.equal(await create(scene, "next"), "10.0.0.0/24");
   });
 
-test("the subnet of a network that two lost nodes may use stays taken until both have let go", async () => {
+test("a subnet used by two unreachable nodes stays reserved until both are removed", async () => {
   const scene = await ServiceScene.create();
   for (const number of [2, 3]) await scene.run(number, `box${number}`);
   for (const number of [2, 3]) await scene.host(number).kill();
@@ -85,7 +85,7 @@ test("the subnet of a network that two lost nodes may use stays taken until both
   assert.equal(await create(scene, "second"), "10.0.0.0/24");
 });
 
-test("nodes that only expose a network keep their addresses, and do not keep the network", async () => {
+test("exposing a network does not block its removal, and host addresses survive a failed removal", async () => {
   const scene = await ServiceScene.create();
   const networkOn = (number: number) => scene.host(number).controller.network("front");
   for (const number of [1, 2]) await scene.cluster.during(networkOn(number).expose());

@@ -4,7 +4,7 @@ import { nodeFacts, withChoice } from "../../../src/cluster/node/node-facts.ts";
 import { type IpAddress, parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { ServiceScene } from "./service-scene.ts";
 
-test("a node returns to its address after it has used another one", async () => {
+test("a node switches back to its original address once it is available again", async () => {
   const scene = await ServiceScene.create();
   const { address, facts, node } = scene.host(3);
   const other = parseAddress("192.0.2.33");
@@ -21,7 +21,7 @@ test("a node returns to its address after it has used another one", async () => 
   assert.equal(chosen.length, 2);
 });
 
-test("a node tells its name servers and its routes", async () => {
+test("a node reports its nameservers and routes", async () => {
   const { address, facts } = (await ServiceScene.create()).host(3);
   facts.resolvConfText = "nameserver 10.0.0.2";
   facts.routes = [{ destination: parsePrefix("10.0.1.0/24"), table: 52, link: "tun0", gateways: [] }];
@@ -33,7 +33,7 @@ test("a node tells its name servers and its routes", async () => {
   assert.ok(Used?.routed.includes("10.0.1.0/24"));
 });
 
-test("a node tells the machines that its sandboxes name, but no containers", async () => {
+test("a node reports its containers' external DNS servers and extra hosts", async () => {
   const scene = await ServiceScene.create(1);
   const { address, facts, controller } = scene.host(1);
   const inFront =

@@ -19,12 +19,12 @@ import { MemoryStore } from "../../../src/store/index.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 
-/** A manager with one network, whose connection can be cut before a request or before its answer. */
+/** A fake manager with one network. It can drop or delay requests and drop responses. */
 class TestManager {
   readonly #store = new MemoryStore();
   overlay: ClusterNetwork | undefined;
   connection: "works" | "loses requests" | "loses answers" | "delays requests" = "works";
-  /** Requests that are still on their way. Their senders have given up. */
+  /** Delayed requests whose senders have already timed out. */
   readonly #late: (() => Promise<unknown>)[] = [];
   requests = 0;
 
@@ -43,12 +43,12 @@ class TestManager {
     return this;
   }
 
-  /** Lets the requests arrive that are still on their way. */
+  /** Delivers the delayed requests. */
   async arrive(): Promise<void> {
-    for (const request of this.#late.splice(0)) await request().catch(() => {}); // nobody hears the answer
+    for (const request of this.#late.splice(0)) await request().catch(() => {}); // the response is dropped
   }
 
-  /** A node's reserve. After a restart it begins with the same `records`. */
+  /** Creates a node's IPAM. Pass the same `records` again to simulate a restart. */
   reserveOf(node: number, records: Map<string, HeldAddresses>, onError: (error: unknown) => void): NodeIpam {
     const parts = {
       ask: async (
@@ -95,7 +95,7 @@ const fail = (error: unknown) => {
   throw error;
 };
 
-test("a node gives addresses without its manager, as long as some are spare", async () => {
+test("allocates from spare addresses while the manager is unreachable", async () => {
   const manager = await new TestManager().start("10.1.0.0/24");
   const errors: unknown[] = [];
   const reserve = manager.reserveOf(1, new Map(), (error) => errors.push(error));
@@ -113,15 +113,15 @@ test("a node gives addresses without its manager, as long as some are spare", as
   assert.equal(await take(), "10.1.0.5/24");
 });
 
-test("a node uses the last free addresses of a subnet", async () => {
+test("can allocate every address in a subnet", async () => {
   const manager = await new TestManager().start("10.1.0.0/29");
-  const reserve = manager.reserveOf(1, new Map(), () => {}); // it cannot get more spare addresses
+  const reserve = manager.reserveOf(1, new Map(), () => {}); // ignore prefetch failures
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/29"));
   for (let i = 0; i < 6; i++) await reserve.requestAddress(pool, { options: {} });
   await assert.rejects(reserve.requestAddress(pool, { options: {} }), { code: "NO_AVAILABLE_ADDRESSES" });
 });
 
-test("a chosen address is asked for, and refused if somebody has it", async () => {
+test("requests a static address from the manager and rejects one that is taken or out of range", async () => {
   const manager = await new TestManager().start("10.1.0.0/24");
   const [one, two] = [1, 2].map((node) => manager.reserveOf(node, new Map(), fail)) as [NodeIpam, NodeIpam]; // as mapped
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
@@ -133,12 +133,12 @@ test("a chosen address is asked for, and refused if somebody has it", async () =
   await assert.rejects(choose(two, "10.2.0.1"), { code: "ADDRESS_OUT_OF_RANGE" });
 });
 
-test("a node that lost an address to another one reports it, and still gets new addresses", async () => {
+test("reports an address that was reassigned to another node and keeps allocating", async () => {
   const records = new Map<string, HeldAddresses>();
   const before = (await new TestManager().start("10.1.0.0/24")).reserveOf(1, records, fail);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   await before.requestAddress(pool, { options: {} });
-  const restored = await new TestManager().start("10.1.0.0/24"); // from a backup without any addresses
+  const restored = await new TestManager().start("10.1.0.0/24"); // as if from a backup with no allocations
   await restored.reserveOf(2, new Map(), fail).requestAddress(pool, { options: {} });
   const after = restored.reserveOf(1, records, fail);
   after.restore(pool, parseAddress("10.1.0.1"));
@@ -147,9 +147,9 @@ test("a node that lost an address to another one reports it, and still gets new 
   assert.deepEqual(await after.claim(pool), ["10.1.0.1"]);
 });
 
-test("spare addresses that a node no longer needs are there for others", async () => {
+test("releases excess spare addresses for other nodes to use", async () => {
   const manager = await new TestManager().start("10.1.0.0/26");
-  const ignore = () => {}; // near the end of the subnet, there are no spare addresses to ask for
+  const ignore = () => {}; // prefetching fails when the subnet is nearly full
   const reserve = manager.reserveOf(1, new Map(), ignore);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/26"));
   const taken: IpAddress[] = [];
@@ -164,7 +164,7 @@ test("spare addresses that a node no longer needs are there for others", async (
 
 type Step = {
   readonly node: number;
-  /** Whether the next step waits until everything that can happen now has happened. */
+  /** Whether to let pending work settle before the next step. */
   readonly isLast: boolean;
   readonly what: "take" | "release" | "recall" | "arrive" | "restart" | TestManager["connection"];
 };
@@ -189,7 +189,7 @@ const steps = fc.array(
   { maxLength: 80, size: "max" },
 );
 
-test("no address is in use twice, whatever requests and answers are lost, and whichever nodes restart", () =>
+test("never allocates an address twice, despite lost messages and node restarts", () =>
   fc.assert(
     fc.asyncProperty(steps, async (all) => {
       const manager = await new TestManager().start("10.1.0.0/27");
@@ -252,7 +252,7 @@ test("no address is in use twice, whatever requests and answers are lost, and wh
     { numRuns: 300 },
   ));
 
-test("a request that arrives late frees no address that the node has got since then", async () => {
+test("a delayed request does not free addresses allocated after it was sent", async () => {
   const manager = await new TestManager().start("10.1.0.0/28");
   const [one, two] = [1, 2].map((node) => manager.reserveOf(node, new Map(), () => {})) as [
     NodeIpam,
@@ -265,7 +265,7 @@ test("a request that arrives late frees no address that the node has got since t
   await one.recall(id(1));
   manager.connection = "works";
   for (let i = 0; i < 4; i++) taken.push(await take(one));
-  await new Promise((resolve) => setImmediate(resolve)); // until the node has its spare addresses
+  await new Promise((resolve) => setImmediate(resolve)); // let the prefetch finish
   await manager.arrive();
   const takeAll = async () => {
     for (;;) taken.push(await take(two));
@@ -274,7 +274,7 @@ test("a request that arrives late frees no address that the node has got since t
   assert.equal(new Set(taken).size, taken.length, taken.join(" "));
 });
 
-test("a host that gave its own address back gets another one, which no endpoint has", async () => {
+test("a reclaimed host address is replaced by one that no endpoint uses", async () => {
   const reserve = (await new TestManager().start("10.1.0.0/24")).reserveOf(1, new Map(), fail);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   await reserve.hostAddress(pool);

@@ -8,7 +8,7 @@ import { MemoryStore } from "../../../src/store/index.ts";
 
 const [network, one, two] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as [Id, Id, Id]; // 64 hexadecimal digits
 
-test("a TLS handshake that ends after the store has closed still learns which managers were removed", async () => {
+test("isRemoved still works after the store closes, for in-flight TLS handshakes", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   await records.take({ Complete: true, Records: { [`removed-managers/${one}`]: true } });
@@ -16,7 +16,7 @@ test("a TLS handshake that ends after the store has closed still learns which ma
   assert.deepEqual([records.isRemoved(one), records.isRemoved(two)], [true, false]);
 });
 
-test("a node knows who has an address, in whatever order the news of a move comes, and writes nothing for it", async () => {
+test("tracks address ownership in memory, even when updates arrive out of order", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   const address = parseAddress("10.0.0.1");
@@ -43,7 +43,7 @@ test("a node knows who has an address, in whatever order the news of a move come
   assert.deepEqual([records.addresses.holderOf(network, address), store.revision], [undefined, 0]);
 });
 
-test("a message with a wrong record changes nothing, and a table of a newer weft is left out", async () => {
+test("rejects a whole message with an invalid record, and ignores unknown tables", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   await records.take({
@@ -73,7 +73,7 @@ test("a message with a wrong record changes nothing, and a table of a newer weft
   assert.deepEqual([...store.range("")], [{ key: `copies/removed-managers/${one}`, value: true }]);
 });
 
-test("the copies are in key order, a complete message replaces them, and a restart finds them", async () => {
+test("keeps cached records sorted, replaces them on a full sync, and reloads them after a restart", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   const take = (Complete: boolean, id: Id, value: true | null) =>
@@ -92,7 +92,7 @@ test("the copies are in key order, a complete message replaces them, and a resta
   assert.deepEqual(known(), [[network], [network]]);
 });
 
-test("a node refuses the records of an earlier build", async () => {
+test("rejects records written by an earlier build", async () => {
   const store = new MemoryStore();
   await store.transact((transaction) => transaction.put("member", {}));
   assert.throws(

@@ -10,7 +10,7 @@ const facts = {
   missingFeature: () => undefined,
 };
 
-test("a host gets a key of its own if the token asks for WireGuard", () => {
+test("generates a unique key when the join token requires WireGuard", () => {
   const prepared = [token, token, plain].map((one) => prepareHost(facts, systemRandom, one, {}));
   assert.deepEqual(
     prepared.map((one) => one?.port),
@@ -24,7 +24,7 @@ test("a host gets a key of its own if the token asks for WireGuard", () => {
     );
 });
 
-test("what cannot work with WireGuard is refused, with a way out", () => {
+test("rejects configurations incompatible with WireGuard and suggests a fix", () => {
   const rows = [
     [plain, { wireguardPort: 1 }, /only for a cluster that is created with --wireguard/],
     [token, { dataPath: "eth1" }, /leave --data-path-addr out/],

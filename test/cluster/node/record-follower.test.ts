@@ -8,10 +8,10 @@ import { ClusterTime } from "./cluster-time.ts";
 import { DaemonLife } from "./daemon-life.ts";
 
 type Node = ReturnType<typeof nodeRecord>;
-/** The manager sends this node's record, or the stream fails, or the node turns to another manager. */
+/** A stream event: this node's record, a stream error, or a switch to another manager ("turn"). */
 type Message = Node | Error | "turn";
 
-/** Returns a follower whose host takes 100 ms for a repair. */
+/** Creates a `RecordFollower` on a host where each repair takes 100 ms. */
 function follower() {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
@@ -48,7 +48,7 @@ function follower() {
     onRecords: async () => {},
     onRemoved: () => seen.removals++,
   };
-  const subject = new RecordFollower(fake as RecordFollowerInit); // it uses nothing else of the records and the managers
+  const subject = new RecordFollower(fake as RecordFollowerInit); // the fake covers everything the follower uses
   subject.run();
   const send = async (message: Message, thenMs: number) => {
     await time.run(0);
@@ -58,7 +58,7 @@ function follower() {
   return { subject, own, seen, send, time };
 }
 
-test("the time without records counts from the loss of the stream until the next records", async () => {
+test("measures an outage from stream failure until the next records arrive", async () => {
   const { subject, own, send, time } = follower();
   await send(own, 5000);
   assert.equal(subject.unfollowedMs, 0);
@@ -70,7 +70,7 @@ test("the time without records counts from the loss of the stream until the next
   assert.deepEqual([subject.unfollowedMs, subject.job.failure], [0, undefined]);
 });
 
-test("a node that has turned to another manager connects at once, and only its removal is reported as one", async () => {
+test("reconnects immediately after switching managers, and calls onRemoved only for NODE_REMOVED", async () => {
   const { seen, send } = follower();
   await send("turn", 10);
   assert.deepEqual(seen.connects, [0, 0]);
@@ -80,14 +80,14 @@ test("a node that has turned to another manager connects at once, and only its r
   assert.equal(seen.removals, 1);
 });
 
-test("the host is repaired after a new address of its tunnels, but not after other records", async () => {
+test("repairs the host when its VTEP address changes, but not on unrelated updates", async () => {
   const { own, seen, send } = follower();
   await send({ ...own, hostname: "other" }, 1000);
   await send({ ...own, vtep: parseAddress("192.0.2.9") }, 1000);
   assert.deepEqual(seen.repairs, [1000]);
 });
 
-test("an MTU that changes all the time gets a twentieth of the host's time, and the last change is followed", async () => {
+test("throttles repairs for a flapping MTU to 5% of the time and applies the last change", async () => {
   const { own, seen, send, time } = follower();
   for (let mtu = 1400; mtu < 1410; mtu++) await send({ ...own, mtu }, 100);
   await time.run(10_000);

@@ -1,11 +1,11 @@
-// The rule: a node that has lost its managers can be given an address of one, and keeps its identity and its containers.
+// A node that has lost its managers can rejoin at a new address, keeping its identity and containers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { replaceEntries } from "../../store/replace-entries.ts";
 import { MemoryHost } from "./memory-cluster.ts";
 import { ServiceScene } from "./service-scene.ts";
 
-/** Returns a cluster whose manager is off, and a further host without a cluster. */
+/** Creates a cluster with a powered-off manager, plus a standalone host. */
 async function withoutManager() {
   const scene = await ServiceScene.create(2);
   const { cluster } = scene;
@@ -19,13 +19,13 @@ async function withoutManager() {
   return { scene, cluster, other, join };
 }
 
-test("a worker follows its manager to the address that a user names, also after a restart", async () => {
+test("a worker rejoins at the manager's new address and remembers it across a restart", async () => {
   const { scene, cluster, other, join } = await withoutManager();
   const worker = scene.host(2);
   const { node } = worker.node.records.joined;
   await other.kill();
   await cluster.during(replaceEntries(other.store, [...scene.host(1).store.range("")]));
-  other.isGossipPortTaken = true; // so that gossip cannot tell the worker
+  other.isGossipPortTaken = true; // keep gossip from revealing the address
   await cluster.during(other.start());
   const own = { host: other.address, port: 2377 };
   await cluster.during(other.node.join({ manager: own, advertise: other.address }));
@@ -43,7 +43,7 @@ test("a worker follows its manager to the address that a user names, also after 
   assert.equal(other.node.manager.statusOf(node).state, "ready");
 });
 
-test("an address without a manager, or with another cluster's, is refused and changes nothing", async () => {
+test("rejects a rejoin to an unreachable or foreign manager and keeps the previous address", async () => {
   const { scene, cluster, other, join } = await withoutManager();
   const { manager } = scene.host(2).node.records.joined;
   await assert.rejects(join(), { code: "MANAGER_UNREACHABLE" });
@@ -54,7 +54,7 @@ test("an address without a manager, or with another cluster's, is refused and ch
   assert.deepEqual(scene.host(2).node.records.joined.manager, manager);
 });
 
-test("a node that has its manager cannot join, and a host in no cluster needs a token", async () => {
+test("a connected node cannot rejoin, and a standalone host needs a token", async () => {
   const scene = await ServiceScene.create(2);
   const manager = { host: scene.host(1).address, port: 2377 };
   for (const number of [1, 2])
@@ -65,7 +65,7 @@ test("a node that has its manager cannot join, and a host in no cluster needs a 
   await assert.rejects(scene.host(2).node.join({ manager }), /--token is missing/);
 });
 
-test("a node that lacks nothing takes an address of its own without a token, and is not told to leave", async () => {
+test("a connected node can set its data path address without a token or leaving the cluster", async () => {
   const scene = await ServiceScene.create(2);
   const { node, address } = scene.host(2);
   const manager = { host: scene.host(1).address, port: 2377 };
@@ -75,7 +75,7 @@ test("a node that lacks nothing takes an address of its own without a token, and
   assert.equal((await join({ dataPath: address })).dataPath, address);
 });
 
-test("a manager without a quorum is told how to go on, and not that all is well", async () => {
+test("join suggests a restore on a manager that has lost quorum", async () => {
   const scene = await ServiceScene.create(3, 3);
   const join = () =>
     scene.cluster.during(scene.host(1).node.join({ manager: { host: "192.0.2.41", port: 2377 } }));

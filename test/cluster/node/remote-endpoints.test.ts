@@ -8,7 +8,7 @@ import { DaemonLife } from "./daemon-life.ts";
 
 const [network, node] = [newId(systemRandom), newId(systemRandom)];
 
-test("comparisons that gossip causes take a fifth of the time at most", async () => {
+test("throttles gossip-triggered endpoint syncs to 20% of the time", async () => {
   for (const [costMs, expected] of [
     [0, [0, 100, 200, 300, 400]],
     [60, [0, 300, 600]],
@@ -26,7 +26,7 @@ test("comparisons that gossip causes take a fifth of the time at most", async ()
       gossip: compare,
       jobs: testJobs(),
     };
-    const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // a comparison ends when it finds no gossip
+    const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // a sync returns early without gossip
     for (let i = 0; i < 5; i++) {
       remotes.hear(network, node);
       await time.run(0);
@@ -38,7 +38,7 @@ test("comparisons that gossip causes take a fifth of the time at most", async ()
   }
 });
 
-test("the entries of a goodbye are read once", () => {
+test("parses the entries in a shutdown notice only once", () => {
   let reads = 0;
   const entry = {
     Network: network,
@@ -58,22 +58,22 @@ test("the entries of a goodbye are read once", () => {
     jobs: testJobs(),
     features: [],
   };
-  const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // all() needs no more for an entry that does not count
+  const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // enough for all() to reject the entry
   assert.deepEqual([remotes.all(network), remotes.all(network), reads], [[], [], 1]);
 });
 
-test("a comparison that fails is reported, and does not end the daemon", async () => {
+test("reports a failed endpoint sync without crashing the daemon", async () => {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
   const jobs = testJobs(clock);
   const gossip = () => assert.fail("a defect");
   const fake: unknown = { clock, jobs, gossip, records: { networks: [{ id: network }] } };
-  new RemoteEndpoints(fake as RemoteEndpointsInit).hear(network, node); // the comparison gets no further
+  new RemoteEndpoints(fake as RemoteEndpointsInit).hear(network, node); // the sync throws in gossip()
   await time.run(0);
   assert.match(String(jobs.failing()[0]?.error), /a defect/);
 });
 
-test("a comparison ends after 50 ms or 1024 changes, and the next one waits for the controller", async () => {
+test("limits a sync batch to 50 ms or 1024 changes and waits for it to be applied", async () => {
   for (const [costMs, changes, expected] of [
     [0, 1, [5]],
     [30, 1, [2, 2, 1]],
@@ -84,7 +84,7 @@ test("a comparison ends after 50 ms or 1024 changes, and the next one waits for 
     const applied: number[] = [];
     let isApplying = false;
     const controller = {
-      // No record has the node, so each of its endpoints ends.
+      // The node is not in the records, so all its endpoints are removed.
       remotes: () => {
         time.leap(costMs);
         return Array.from({ length: changes }, (_, id) => ({ id, node }));
@@ -104,18 +104,18 @@ test("a comparison ends after 50 ms or 1024 changes, and the next one waits for 
       gossip: () => ({ endpoints: () => [] }),
       jobs: testJobs(),
     };
-    new RemoteEndpoints(fake as RemoteEndpointsInit).check(); // it needs no more for endpoints that end
+    new RemoteEndpoints(fake as RemoteEndpointsInit).check(); // enough for endpoint removals
     await time.run(5000);
     assert.deepEqual(applied, expected);
   }
 });
 
-test("the nodes of one network take turns, also if all of them change all the time", async () => {
+test("syncs a network's nodes round-robin, even when all of them keep changing", async () => {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
   const applied: string[] = [];
   const controller = {
-    // No record has the nodes, so each of their endpoints ends.
+    // The nodes are not in the records, so all their endpoints are removed.
     remotes: () =>
       ["a", "b", "c"].flatMap((node) => Array.from({ length: 1024 }, (_, i) => ({ id: node + i, node }))),
     hear: async (news: readonly { id: string }[]) =>
@@ -128,11 +128,11 @@ test("the nodes of one network take turns, also if all of them change all the ti
     gossip: () => ({ endpoints: () => [] }),
     jobs: testJobs(),
   };
-  const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // it needs no more for endpoints that end
+  const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // enough for endpoint removals
   remotes.check();
   remotes.check();
   await time.run(5000);
   assert.deepEqual(applied.splice(0), ["a", "b", "c", "a"]);
-  remotes.check(network); // a container waits for it
+  remotes.check(network); // as on container start
   assert.deepEqual(applied, ["abc"]);
 });

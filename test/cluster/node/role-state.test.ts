@@ -6,13 +6,13 @@ import { parseAddress } from "../../../src/core/index.ts";
 const listen = { host: "0.0.0.0", port: 2377 };
 const etcd = { member: "7", address: parseAddress("192.0.2.1"), certificate: "", key: "" };
 
-/** What the host has done so far. */
+/** The host's local manager state. */
 const held = {
   nothing: undefined,
   own: { store: "own", listen },
   etcd: { store: "etcd", listen, etcd },
 } as const;
-/** What the managers' record says. */
+/** The host's role according to the cluster records. */
 const recorded = {
   unknown: undefined,
   worker: { role: "worker" },
@@ -44,7 +44,7 @@ for (const [has, is, state, step, stepAlone = step] of [
   ["etcd", "another learner", "dismissed", "erase records"],
   ["etcd", "another demoted voter", "dismissed", "erase records"],
 ] as const)
-  test(`a host that has the records in ${has}, and is recorded as ${is}, is ${state}`, () => {
+  test(`role state is '${state}' for local store '${has}' and recorded role '${is}'`, () => {
     const facts = { management: held[has], own: recorded[is] };
     const steps = [true, false].map((hasOtherManagers) => nextStep({ ...facts, hasOtherManagers }));
     assert.deepEqual([roleStateOf(facts), steps], [state, [step, stepAlone]]);

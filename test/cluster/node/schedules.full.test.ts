@@ -1,4 +1,4 @@
 import { test } from "node:test";
 import { checkSeeds } from "./schedules/seeds.ts";
 
-test("many random schedules of changes, faults and lies keep all invariants", () => checkSeeds("2-63"));
+test("invariants hold across many random schedules of changes, faults and attacks", () => checkSeeds("2-63"));

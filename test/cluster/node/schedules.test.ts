@@ -1,4 +1,4 @@
 import { test } from "node:test";
 import { checkSeeds } from "./schedules/seeds.ts";
 
-test("a random schedule of changes, faults and lies keeps all invariants", () => checkSeeds("1-1"));
+test("invariants hold across a random schedule of changes, faults and attacks", () => checkSeeds("1-1"));

@@ -8,7 +8,7 @@ import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
 export const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
 
-/** A cluster in memory with the network `front`, whose first host is a manager. */
+/** An in-memory cluster with the overlay network `front`. The first host is a manager. */
 export class ServiceScene {
   readonly cluster: MemoryCluster;
 
@@ -30,12 +30,12 @@ export class ServiceScene {
     return scene;
   }
 
-  /** Returns a host by its number, from 1. */
+  /** Returns a host by its 1-based number. */
   host(number: number): MemoryHost {
-    return this.cluster.hosts[number - 1] ?? assert.fail(`there is no host${number}`);
+    return this.cluster.hosts[number - 1] ?? assert.fail(`host${number} does not exist`);
   }
 
-  /** The manager of the first host that runs. */
+  /** The manager on the first running host. */
   get manager(): Manager {
     return (this.cluster.hosts.find(({ isUp }) => isUp) ?? assert.fail()).node.manager;
   }
@@ -44,7 +44,7 @@ export class ServiceScene {
     return this.manager.nodes().find(({ hostname }) => hostname === `host${number}`)?.id ?? assert.fail();
   }
 
-  /** Returns a node's state and its reason, as `node ls` shows them. */
+  /** Returns a node's state and reason as shown by `node ls`. */
   statusOf(number: number): string {
     const { state, reason } = this.manager.statusOf(this.idOf(number));
     return reason === "" ? state : `${state}: ${reason}`;
@@ -54,7 +54,7 @@ export class ServiceScene {
     return this.cluster.time.run(seconds * 1000);
   }
 
-  /** Creates a service on `front`, and lets its tasks start. */
+  /** Creates a service on `front` and gives its tasks time to start. */
   async serve(Name: string, fields: Partial<ServiceSpecInput> = {}): Promise<void> {
     const Container = {
       Command: { Args: ["serve"], Env: [`SECRET=${Name}`] },
@@ -66,7 +66,7 @@ export class ServiceScene {
     await this.pass(2);
   }
 
-  /** Starts a plain container, and returns its first address. */
+  /** Starts a standalone container and returns its first address. */
   async run(number: number, name: string, network = "front", options: EndpointOptions = {}): Promise<string> {
     const { controller } = this.host(number);
     const endpoints = [{ ...options, network: controller.network(network) }];
@@ -74,7 +74,7 @@ export class ServiceScene {
     return sandbox.endpoints()[0]?.record().addresses[0]?.address.split("/")[0] ?? "";
   }
 
-  /** Returns the tasks that run on each host. */
+  /** Returns the running task IDs per host. */
   tasks(): readonly (readonly Id[])[] {
     return this.cluster.hosts.map(({ containers }) => containers.running().map(({ task }) => task));
   }
@@ -83,18 +83,18 @@ export class ServiceScene {
     return this.tasks().map(({ length }) => length);
   }
 
-  /** Returns the endpoints of other hosts that a host knows on `front`. */
+  /** Returns the remote endpoints that a host sees on `front`. */
   remotes(number: number) {
     const { controller } = this.host(number);
     return controller.remotes(controller.network("front").id);
   }
 
-  /** Whether a host finds a container of another host by its name. */
+  /** Whether a host can resolve the name of a remote container. */
   finds(number: number, name: string): boolean {
     return this.remotes(number).some(({ names, silent }) => names.includes(name) && silent !== true);
   }
 
-  /** Returns the backends of other hosts that take a host's connections, each as `VTEP WEIGHT`. */
+  /** Returns the active remote backends that a host sees, as `VTEP WEIGHT`. */
   backends(number: number): readonly string[] {
     return this.remotes(number)
       .flatMap(({ backend, silent, vtep }) =>

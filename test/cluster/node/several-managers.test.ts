@@ -1,4 +1,4 @@
-// Several managers in a cluster in memory, with an etcd in memory.
+// Multi-manager tests on an in-memory cluster with a fake etcd.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { MemoryStore, writeInPieces } from "../../../src/store/index.ts";
 import { EtcdHistory } from "./etcd-history.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
-/** Returns a cluster with three managers and a worker. The first manager leads. */
+/** Creates a cluster with three managers and a worker. The first manager is the leader. */
 async function threeManagers(seed = "several managers") {
   const cluster = new MemoryCluster(seed);
   const hosts = [await cluster.add(), await cluster.add(), await cluster.add(), await cluster.add()] as const;
@@ -35,7 +35,7 @@ async function leaderships(cluster: MemoryCluster, hosts: readonly MemoryHost[])
   return quorums.map(({ leadership }) => leadership).sort();
 }
 
-test("three managers go on after the leader's death, and refuse changes without a quorum", async () => {
+test("three managers survive a leader crash and reject writes without quorum", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
   assert.deepEqual(await leaderships(cluster, [one]), ["leader"]);
@@ -44,7 +44,7 @@ test("three managers go on after the leader's death, and refuse changes without 
   assert.deepEqual(
     await leaderships(cluster, [two, three]),
     ["follower", "follower"],
-    "the lease still holds",
+    "the leader's lease has not expired yet",
   );
   await cluster.time.run(4000);
   assert.deepEqual(await leaderships(cluster, [two, three]), ["follower", "leader"]);
@@ -66,7 +66,7 @@ test("three managers go on after the leader's death, and refuse changes without 
   for (const host of hosts) assert.deepEqual(networksOf(host).toSorted(), ["back", "front"], host.name);
 });
 
-test("a leader that the others do not hear loses its quorum, and catches up afterwards", async () => {
+test("a leader loses quorum in a one-way partition and catches up after it heals", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
   for (const other of [two, three, worker]) cluster.cut(one, other, { oneWay: true });
@@ -80,7 +80,7 @@ test("a leader that the others do not hear loses its quorum, and catches up afte
   assert.deepEqual(networksOf(one), ["front"]);
 });
 
-test("a blocked host gets no records, but gossip still hears it", async () => {
+test("a host blocked from the managers gets no records but stays alive in gossip", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, , , worker] = hosts;
   cluster.block(worker);
@@ -104,7 +104,7 @@ test("the leader can be demoted and promoted again, and a host can join as a man
   assert.equal(await voters(), 4);
 });
 
-test("a seed decides everything that the hosts log, and when", async () => {
+test("the same seed produces identical logs and timing", async () => {
   const logOf = async (seed: string) => {
     const { cluster, hosts } = await threeManagers(seed);
     await hosts[0].powerOff();
@@ -116,7 +116,7 @@ test("a seed decides everything that the hosts log, and when", async () => {
   assert.deepEqual(await logOf("twice"), await logOf("twice"));
 });
 
-test("only the other managers may connect to etcd, until a manager has had no quorum for 30 seconds", async () => {
+test("restricts etcd connections to managers, unless quorum has been lost for 30 seconds", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
   const peersOf = ({ node }: MemoryHost) => {
@@ -142,7 +142,7 @@ test("only the other managers may connect to etcd, until a manager has had no qu
   assert.equal(peersOf(one), guarded);
 });
 
-test("no node is promoted while a manager is silent, although the others have a quorum", async () => {
+test("rejects a promotion while a manager is unreachable, even with quorum", async () => {
   const { cluster, hosts } = await threeManagers("silent voter");
   const [one, , three, worker] = hosts;
   await three.kill();
@@ -152,7 +152,7 @@ test("no node is promoted while a manager is silent, although the others have a 
   );
 });
 
-test("a new manager gets its vote only when its etcd has applied the records", async () => {
+test("promotes an etcd learner to voter only after it has caught up", async () => {
   const cluster = new MemoryCluster("a slow learner");
   const [one, two] = [await cluster.add(), await cluster.add()];
   const voters = () => one.etcd.running?.members.all().filter(({ isLearner }) => !isLearner).length;
@@ -169,7 +169,7 @@ test("a new manager gets its vote only when its etcd has applied the records", a
   assert.deepEqual([voters(), await leaderships(cluster, [one, two])], [2, ["follower", "leader"]]);
 });
 
-test("a manager with its own store erases the etcd that a killed move has left", async () => {
+test("a sole manager erases etcd data left by an interrupted migration", async () => {
   const cluster = new MemoryCluster("killed move");
   const host = await cluster.add();
   const { node, credentials } = host.node.records.joined;
@@ -182,7 +182,7 @@ test("a manager with its own store erases the etcd that a killed move has left",
   assert.equal(host.etcd.running, undefined);
 });
 
-test("a new manager gets more time for many records, and for large ones", async () => {
+test("the promotion timeout scales with the number and size of records", async () => {
   for (const [count, size, seconds] of [
     [10, 1, 60],
     [3000, 1, 64],

@@ -3,9 +3,12 @@ import { test } from "node:test";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { SilentHosts, type SilentHostsInit } from "../../../src/cluster/node/silent-hosts.ts";
 
-const node = { id: "node", address: "host" } as NodeRecord; // SilentHosts reads no other field, and compares only texts
+const node = { id: "node", address: "host" } as NodeRecord; // SilentHosts reads only these fields, as plain strings
 
-/** Returns after how many seconds a silent node counts as dead. `answers` says what its host and its container do with probes. */
+/**
+ * Returns the seconds until an unresponsive node is declared dead. `answers` sets how its host and container
+ * respond to probes.
+ */
 function secondsUntilDead(answers: Readonly<Record<string, string>>, Reason?: string): number {
   let now = 0;
   const since = (isSo: boolean) => (isSo ? now : Number.NEGATIVE_INFINITY);
@@ -29,11 +32,11 @@ function secondsUntilDead(answers: Readonly<Record<string, string>>, Reason?: st
   while (!hosts.look([node])) now += 1000;
   assert.ok(hosts.isDead(node.id) && !hosts.look([node]));
   hosts.look([]);
-  assert.ok(!hosts.isDead(node.id), "gossip hears it again");
+  assert.ok(!hosts.isDead(node.id), "the node is alive in gossip again");
   return now / 1000;
 }
 
-test("a silent node's names stay for the grace, if something shows that its containers run", () => {
+test("keeps an unresponsive node's DNS names for the grace period if its containers appear to be running", () => {
   const cases = [
     [{}, undefined, 3],
     [{}, "restart", 3],

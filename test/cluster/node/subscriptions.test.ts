@@ -1,4 +1,4 @@
-// A node gets the records of a network, and of a service's tasks, only if it has a part in them.
+// A node receives only the records of networks it participates in and of tasks it runs.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,7 +17,7 @@ const foldersOn = (scene: ServiceScene, number: number) =>
 const ofTasks = ["tasks", "task-templates"];
 const ofNetworks = ["assigned", "backends"];
 
-test("a node without a part in a network gets none of its addresses and backends, until it looks at the network", async () => {
+test("a node outside a network receives its addresses and backends only after inspecting it", async () => {
   const scene = await ServiceScene.create();
   await scene.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
   const has = (number: number) =>
@@ -36,7 +36,7 @@ test("a node without a part in a network gets none of its addresses and backends
   assert.deepEqual([has(2), has(3), subscriptionTable.list(scene.manager.store)], [[], [], []]);
 });
 
-test("a node cannot subscribe to anything but a network", async () => {
+test("a node can subscribe only to networks", async () => {
   const scene = await ServiceScene.create(2);
   await scene.serve("web", { Constraints: ["node.hostname==host1"] });
   const {
@@ -47,7 +47,7 @@ test("a node cannot subscribe to anything but a network", async () => {
   });
 });
 
-test("after a cut, a node gets only what has changed", async () => {
+test("a node receives only changed records after reconnecting", async () => {
   const scene = await ServiceScene.create();
   const { cluster } = scene;
   await scene.serve("web", { Replicas: 3 });
@@ -65,7 +65,7 @@ test("after a cut, a node gets only what has changed", async () => {
   assert.equal(scene.host(3).node.records.entries().length, before + 1);
 });
 
-test("without a manager, a node that has no part in a network says that it cannot list its endpoints", async () => {
+test("a node outside a network cannot list its endpoints while the manager is down", async () => {
   const scene = await ServiceScene.create();
   await scene.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
   const { id } = scene.manager.networks()[0] ?? assert.fail();

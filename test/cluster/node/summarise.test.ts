@@ -9,7 +9,7 @@ const prefix = fc
   .chain((bytes) => fc.tuple(fc.uint8Array({ minLength: bytes, maxLength: bytes }), fc.nat(8 * bytes)))
   .map(([bytes, length]) => prefixOf(addressFromBytes(bytes), length));
 
-test("a summary has no more prefixes than allowed, and covers all", () =>
+test("a summary covers every input prefix and stays within the size limit", () =>
   fc.assert(
     fc.property(fc.array(prefix, { maxLength: 20 }), fc.integer({ min: 2, max: 20 }), (prefixes, most) => {
       const summary = summarise(withoutNested(prefixes), most);

@@ -10,28 +10,28 @@ import {
 import type { IpamDriver } from "../../../src/ipam/index.ts";
 import { front, ServiceScene } from "../node/service-scene.ts";
 
-/** A company's address management and network driver. All hosts' plugins share it. */
+/** A fake third-party IPAM and network driver, with state shared across all hosts. */
 export class Company {
-  /** Each call, as `HOST METHOD ARGUMENT`. */
+  /** The call log, as `HOST METHOD ARGUMENT`. */
   readonly calls: string[] = [];
-  /** The names of the requests, by the pools and addresses that they have got. */
+  /** Maps each allocated pool or address to its request ID. */
   readonly given = new Map<string, string | undefined>();
   readonly networks = new Map<Id, DriverNetwork["options"]>();
-  /** Called when a method has done its work. It may throw, or hold the answer back. */
+  /** Called after a method takes effect. May throw or delay the response. */
   beforeAnswer: (method: string) => unknown = () => {};
   onCreation: () => unknown = () => {};
   isForgetful = false;
-  /** A part of its pools' ids. */
+  /** Included in pool IDs. Increment it to simulate a plugin restart. */
   run = 1;
-  /** The last byte of the highest address that it gives. */
+  /** The last octet of the highest allocatable address. */
   lastHost = 250;
-  /** The pools that it chooses from. */
+  /** The pools available for automatic allocation. */
   pools = Array.from({ length: 9 }, (_, at) => `10.77.${at + 1}.0/24`);
   poolData: Readonly<Record<string, string>> = {};
-  /** The options of the last request for an address. */
+  /** The options of the most recent address request. */
   lastOptions: Readonly<Record<string, string>> = {};
 
-  /** Returns a cluster whose hosts have the drivers `company`. */
+  /** Creates a cluster with the `company` drivers installed on every host. */
   scene(hosts: number, managers = 1): Promise<ServiceScene> {
     return ServiceScene.create(hosts, managers, ({ name }) => ({
       drivers: [new CompanyDriver(this, name)],
@@ -86,7 +86,7 @@ export class Company {
   }
 }
 
-/** Each host with an endpoint has the entry `hosts/here`. The other hosts make a link of it. */
+/** Each host with an endpoint publishes the table entry `hosts/here`. Peers create a link for it. */
 class CompanyDriver extends NativeDriver {
   readonly name = "company";
   readonly capabilities: DriverCapabilities = {
@@ -153,13 +153,13 @@ class CompanyDriver extends NativeDriver {
   }
 }
 
-/** Requests for an overlay network with the company's addresses, and for a network of its driver. */
+/** Network requests: an overlay using the fake IPAM, and a network using the fake driver. */
 export const withIpam = { ...front, name: "app", ipam: { driver: "company", options: { site: "a" } } };
 export const withDriver = { ...front, name: "wide", driver: "company" };
 
 export const unreachable = () => new WeftError("PLUGIN_UNREACHABLE", "the plugin has died");
 
-/** Creates a network, lets all hosts get it, and returns its id. */
+/** Creates a network, waits for it to reach all hosts, and returns its ID. */
 export async function create(
   scene: ServiceScene,
   request: Parameters<ClusterNetworks["create"]>[0],
@@ -170,7 +170,7 @@ export async function create(
   return id;
 }
 
-/** Removes a network with all containers of the cluster, and lets the leader give everything back. */
+/** Removes all containers and the network, then lets the leader release its resources. */
 export async function remove(scene: ServiceScene, id: Id, on = 1): Promise<void> {
   for (const { controller } of scene.cluster.hosts)
     for (const sandbox of controller.sandboxes()) await scene.cluster.during(sandbox.delete());

@@ -6,7 +6,7 @@ import { virtualTable } from "../../../src/services/records.ts";
 import type { ServiceScene } from "../node/service-scene.ts";
 import { Company, create, remove, unreachable, withDriver } from "./company.ts";
 
-/** Returns the links that a host has made of the other hosts' entries. */
+/** Returns the links that a host created for its peers' table entries. */
 function entriesOn(scene: ServiceScene, number: number): readonly string[] {
   return scene
     .host(number)
@@ -17,7 +17,7 @@ function entriesOn(scene: ServiceScene, number: number): readonly string[] {
     .sort();
 }
 
-test("the leader allocates a driver's network once, and all nodes get its options, its gateway and its names", async () => {
+test("the leader allocates a plugin network once, and all nodes get its options, gateway and DNS names", async () => {
   const company = new Company();
   const scene = await company.scene(3, 2);
   const subnets = [{ subnet: "10.9.0.0/24", auxAddresses: { router: "10.9.0.1" } }];
@@ -53,7 +53,7 @@ test("the leader allocates a driver's network once, and all nodes get its option
   assert.equal(virtualTable.list(scene.manager.store)[0]?.vips.length, 1);
 });
 
-test("a new leader reminds its driver of the networks before it allocates another, and frees the removed ones", async () => {
+test("a new leader replays existing networks to the driver before allocating, and frees removed ones", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   const id = await create(scene, withDriver);
@@ -80,7 +80,7 @@ test("a new leader reminds its driver of the networks before it allocates anothe
   assert.deepEqual([company.networks.size, scene.host(1).failingJobs()], [2, []]);
 });
 
-test("the hosts on a network get each other's entries, also over a restart, until the last endpoint leaves", async () => {
+test("driver table entries propagate, survive a restart, and are removed with the last endpoint", async () => {
   const scene = await new Company().scene(3);
   const id = await create(scene, withDriver);
   for (const [number, name] of [
@@ -116,7 +116,7 @@ test("the hosts on a network get each other's entries, also over a restart, unti
   );
 });
 
-test("a creation that ends during the node's next update does not happen twice", async () => {
+test("does not create a network twice when creation races with the next node update", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   const { node } = scene.host(1);
@@ -133,7 +133,7 @@ test("a creation that ends during the node's next update does not happen twice",
   );
 });
 
-test("a network that another leader has freed meanwhile is allocated anew, and huge options are refused", async () => {
+test("reallocates a network freed concurrently by another leader, and rejects oversized options", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   company.beforeAnswer = () => {
@@ -153,7 +153,7 @@ test("a network that another leader has freed meanwhile is allocated anew, and h
   await assert.rejects(create(scene, huge), { message: /options that are no texts, or too long/ });
 });
 
-test("a driver that has died is reminded of its networks, and gets back the network whose answer was lost", async () => {
+test("after a driver crash, frees the network whose response was lost and replays the others", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   const id = await create(scene, withDriver);
@@ -168,7 +168,7 @@ test("a driver that has died is reminded of its networks, and gets back the netw
   assert.deepEqual(company.calls.slice(-2), ["host1 allocateNetwork wide", "host1 allocateNetwork next"]);
 });
 
-test("a network whose draft has failed or ended during the call never appears, and the driver gets it back", async () => {
+test("frees a network whose draft fails or is deleted during allocation", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   const failure = { code: "INVALID_DRIVER_RESPONSE", message: "another leader was refused" } as const;

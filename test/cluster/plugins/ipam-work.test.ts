@@ -18,7 +18,7 @@ import { Company, create, remove, unreachable, withIpam } from "./company.ts";
 const recordsOf = ({ manager }: ServiceScene) =>
   pluginTables.flatMap(({ folder }) => [...manager.store.range(folder)]);
 
-test("a plugin gives an overlay's subnet, addresses and VIPs, and gets back what nobody has", async () => {
+test("allocates overlay subnets, addresses and VIPs from an IPAM plugin and releases unused ones", async () => {
   const company = new Company();
   company.poolData = { [gatewayOption]: "10.77.1.1/24" };
   const scene = await company.scene(2);
@@ -41,7 +41,11 @@ test("a plugin gives an overlay's subnet, addresses and VIPs, and gets back what
   });
   company.given.delete("10.77.1.8");
   await scene.pass(3);
-  assert.equal(company.calls.filter((call) => call.endsWith("10.77.1.8")).length, 1, "a refusal is final");
+  assert.equal(
+    company.calls.filter((call) => call.endsWith("10.77.1.8")).length,
+    1,
+    "a rejected request is not retried",
+  );
 
   const Container = {
     Command: { Args: ["serve"] },
@@ -54,7 +58,7 @@ test("a plugin gives an overlay's subnet, addresses and VIPs, and gets back what
   assert.deepEqual(holds(), [true, true, true]);
   await scene.cluster.during(Services.of(scene.manager).remove("web"));
   await scene.pass(8);
-  assert.deepEqual(holds(), [true, true, true], "a manager may have ordered them");
+  assert.deepEqual(holds(), [true, true, true], "release is delayed in case a manager just requested them");
   await scene.pass(7);
   assert.deepEqual(holds(), [false, false, true]);
 
@@ -66,7 +70,7 @@ test("a plugin gives an overlay's subnet, addresses and VIPs, and gets back what
   ]);
 });
 
-test("whichever answer of the plugin is lost, it gets everything back", async () => {
+test("leaks no allocations, whichever plugin response is lost", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   const lost = new Set<string>();
@@ -94,7 +98,7 @@ test("whichever answer of the plugin is lost, it gets everything back", async ()
 });
 
 for (const method of ["requestPool", "requestAddress", "allocateNetwork"])
-  test(`the next leader finishes a network if the leader dies during ${method}`, async () => {
+  test(`a new leader finishes creating a network after a crash during ${method}`, async () => {
     const company = new Company();
     const scene = await company.scene(3, 3);
     company.beforeAnswer = async (called) => {
@@ -111,7 +115,7 @@ for (const method of ["requestPool", "requestAddress", "allocateNetwork"])
     assert.equal(await scene.run(3, "box", "app"), "10.77.1.101");
   });
 
-test("a full pool makes the nodes give their spare addresses back, and then says what the plugin says", async () => {
+test("reclaims spare addresses when the pool is exhausted, then reports the plugin's error", async () => {
   const company = new Company();
   company.lastHost = 103;
   const scene = await company.scene(2);
@@ -129,7 +133,7 @@ test("a full pool makes the nodes give their spare addresses back, and then says
 });
 
 for (const isForgetful of [true, false])
-  test(`no address is given twice after a plugin has lost its state, ${isForgetful ? "with" : "without"} a replay`, async () => {
+  test(`allocates no duplicate addresses after a plugin loses its state, ${isForgetful ? "with" : "without"} replay`, async () => {
     const company = new Company();
     company.isForgetful = isForgetful;
     const scene = await company.scene(2);
@@ -146,7 +150,7 @@ for (const isForgetful of [true, false])
     assert.equal(company.calls.includes(`host1 requestAddress ${before[1]}`), isForgetful);
   });
 
-test("a plugin's subnet that the cluster uses is refused, and goes back", async () => {
+test("rejects and releases a plugin subnet that overlaps one in use", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   const cases = [
@@ -173,7 +177,7 @@ test("a plugin's subnet that the cluster uses is refused, and goes back", async 
   assert.deepEqual([company.given.size, recordsOf(scene), scene.host(1).failingJobs()], [0, [], []]);
 });
 
-test("a manager does not wait for ever for a plugin, and the leader deletes failed orders that nobody reads", async () => {
+test("times out on a hung plugin and deletes orphaned failed requests", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   const network = await create(scene, withIpam);
@@ -202,7 +206,7 @@ test("a manager does not wait for ever for a plugin, and the leader deletes fail
   assert.deepEqual([orderTable.list(store), draftTable.list(store)], [[], []]);
 });
 
-test("a pool that a plugin gives twice does not go back while the first network has it", async () => {
+test("does not release an in-use pool that the plugin returns for a second network", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   await create(scene, withIpam);
@@ -214,7 +218,7 @@ test("a pool that a plugin gives twice does not go back while the first network 
   assert.deepEqual([...company.given.keys()], ["10.77.1.0/24"]);
 });
 
-test("a request at which the plugin dies each time is given up", async () => {
+test("stops retrying a request that keeps crashing the plugin", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   company.beforeAnswer = () => Promise.reject(unreachable());
@@ -224,7 +228,7 @@ test("a request at which the plugin dies each time is given up", async () => {
   assert.deepEqual([company.calls.length, recordsOf(scene), scene.host(1).failingJobs()], [4, [], []]);
 });
 
-test("a plugin that forgets is reminded of its pools before a new network", async () => {
+test("replays pools to a stateless plugin before creating a network", async () => {
   const company = new Company();
   company.isForgetful = true;
   const scene = await company.scene(1);
@@ -235,7 +239,7 @@ test("a plugin that forgets is reminded of its pools before a new network", asyn
   assert.deepEqual([...company.given.keys()], ["10.77.1.0/24", "10.77.2.0/24"]);
 });
 
-test("an address outside the network's range reaches no container", async () => {
+test("rejects a plugin address outside the network's IP range", async () => {
   const scene = await new Company().scene(1);
   await create(scene, { ...withIpam, subnets: [{ subnet: "10.77.1.0/24", ipRange: "10.77.1.0/26" }] });
   await assert.rejects(scene.run(1, "box", "app"), {
@@ -246,7 +250,7 @@ test("an address outside the network's range reaches no container", async () => 
   });
 });
 
-test("a worker gets no address without the plugin, and cannot keep it from the other nodes", async () => {
+test("a worker cannot bypass the IPAM plugin or starve other nodes by flooding it", async () => {
   const company = new Company();
   const scene = await company.scene(2);
   const id = await create(scene, withIpam);
@@ -266,11 +270,11 @@ test("a worker gets no address without the plugin, and cannot keep it from the o
   const flood = Promise.allSettled(Array.from({ length: 25 }, () => ask({ Count: 64 })));
   await scene.pass(0.1);
   await scene.run(1, "box", "app");
-  assert.ok(company.given.size < 20, `${company.given.size} addresses came before`);
+  assert.ok(company.given.size < 20, `${company.given.size} addresses were allocated first`);
   await scene.cluster.during(flood);
 });
 
-test("a stack gets all its VIPs from a plugin that is slow", async () => {
+test("a stack gets all its VIPs from a slow plugin", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   await create(scene, withIpam);
@@ -285,7 +289,7 @@ test("a stack gets all its VIPs from a plugin that is slow", async () => {
   assert.equal(company.calls.length, 1 + services.length);
 });
 
-test("the leader drops an answer that another leader has settled, and an order that its manager has given up", async () => {
+test("the leader discards responses already handled by another leader and skips canceled requests", async () => {
   const company = new Company();
   const scene = await company.scene(1);
   const network = await create(scene, withIpam);

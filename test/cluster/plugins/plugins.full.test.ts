@@ -13,7 +13,7 @@ needsKernel("vxlan", "nftables bridge");
 const clusterTest = clusterTests();
 const python = "/usr/bin/python3";
 
-/** The plugin `acme` on each node, with its database. */
+/** Runs the `acme` plugin on each node, backed by a shared SQLite database. */
 class Acme {
   readonly #database: string;
   readonly #processes = new Map<TestNode, ChildProcess>();
@@ -22,7 +22,7 @@ class Acme {
     this.#database = join(lab.folder, "acme.sqlite");
   }
 
-  /** Starts the plugin on a node, and ends the one that ran there. */
+  /** Starts the plugin on a node, killing any previous instance. */
   async start(node: TestNode): Promise<void> {
     this.#processes.get(node)?.kill("SIGKILL");
     const args = [
@@ -36,7 +36,7 @@ class Acme {
     await once(plugin.stdout ?? assert.fail(), "data");
   }
 
-  /** Runs a statement. Returns the first column of its rows. */
+  /** Runs a SQL statement and returns the first column of each row. */
   sql(statement: string): readonly string[] {
     const program =
       "import sqlite3,sys\nwith sqlite3.connect(sys.argv[1],timeout=30) as db:\n for row in db.execute(sys.argv[2]): print(row[0])";
@@ -45,7 +45,7 @@ class Acme {
       .slice(0, -1);
   }
 
-  /** Lets the next call of a method do its work, and never answer. */
+  /** Makes the next call to `method` take effect but never respond. */
   lose(method: string, fault: "die" | "hang"): void {
     this.sql(`insert into faults values ('${method}', '${fault}')`);
   }
@@ -54,7 +54,7 @@ class Acme {
     const held = () =>
       this.sql("select pool from pools union select address from addresses union select id from networks");
     await until(
-      "the plugin holds nothing",
+      "the plugin has no allocations left",
       () => held().length === 0,
       () => held().join(),
     );
@@ -107,7 +107,7 @@ async function linksOfPlugin(node: TestNode): Promise<readonly string[]> {
 }
 
 clusterTest(
-  "a plugin of global scope has one network on three nodes, with names and a service",
+  "a global-scope plugin network spans three nodes and supports DNS and services",
   async (scene) => {
     const acme = await acmeIn(scene);
     const { nodes } = scene;
@@ -150,44 +150,38 @@ clusterTest(
     );
     await acme.untilEmpty();
     for (const node of nodes)
-      await until(
-        `${node.name} has no link of the plugin`,
-        async () => (await linksOfPlugin(node)).length === 0,
-      );
+      await until(`${node.name} has no plugin links`, async () => (await linksOfPlugin(node)).length === 0);
   },
 );
 
-clusterTest(
-  "a plugin that dies before it answers leaves no network, and gets everything back",
-  async (scene) => {
-    const acme = await acmeIn(scene);
-    const [leader, follower = leader] = await byLeadership(scene.nodes);
-    for (const method of [
-      "IpamDriver.RequestPool",
-      "IpamDriver.RequestAddress",
-      "NetworkDriver.AllocateNetwork",
-    ]) {
-      acme.lose(method, "die");
-      const message = await follower.refusal(
-        "network",
-        "create",
-        "-d",
-        "acme",
-        "--ipam-driver",
-        "acme",
-        "wide",
-      );
-      assert.match(message, new RegExp(`plugin acme failed at ${method}`));
-      assert.equal(acme.sql("select pool from pools").length, 1);
-      await acme.start(leader);
-      await acme.untilEmpty();
-      assert.deepEqual(await leader.client.networks({ filters: { driver: ["acme"] } }), []);
-    }
-  },
-);
+clusterTest("rolls back network creation when the plugin crashes before responding", async (scene) => {
+  const acme = await acmeIn(scene);
+  const [leader, follower = leader] = await byLeadership(scene.nodes);
+  for (const method of [
+    "IpamDriver.RequestPool",
+    "IpamDriver.RequestAddress",
+    "NetworkDriver.AllocateNetwork",
+  ]) {
+    acme.lose(method, "die");
+    const message = await follower.refusal(
+      "network",
+      "create",
+      "-d",
+      "acme",
+      "--ipam-driver",
+      "acme",
+      "wide",
+    );
+    assert.match(message, new RegExp(`plugin acme failed at ${method}`));
+    assert.equal(acme.sql("select pool from pools").length, 1);
+    await acme.start(leader);
+    await acme.untilEmpty();
+    assert.deepEqual(await leader.client.networks({ filters: { driver: ["acme"] } }), []);
+  }
+});
 
 clusterTest(
-  "an overlay's addresses come from a plugin, also when it is killed and the leader changes",
+  "plugin IPAM on an overlay network survives a plugin crash and a leader failover",
   async (scene) => {
     const acme = await acmeIn(scene);
     const { lab, nodes } = scene;
@@ -215,7 +209,7 @@ clusterTest(
       "/var/lib/rootfs",
       "true",
     );
-    await until("the leader waits for the plugin", () => acme.sql("select method from faults").length === 0);
+    await until("the plugin call is hanging", () => acme.sql("select method from faults").length === 0);
     killManager(lab, leader);
     await interrupted;
     await byLeadership(others);
@@ -235,7 +229,7 @@ clusterTest(
 );
 
 clusterTest(
-  "the example's driver gets its VNIs from the leader, and its hosts from its table",
+  "the example driver gets VNIs from the leader and discovers peers through its table",
   async (scene) => {
     const { lab, nodes } = scene;
     const config = JSON.stringify({ "weft-drivers": [resolve("dist/examples/flat-driver.js")] });
@@ -258,7 +252,7 @@ clusterTest(
     for (const from of containers) for (const to of containers) await untilPinged(scene, from, to.name);
     const leadsTo = async ({ ipv4 }: TestNode) => (await one.exec("bridge", "fdb")).includes(`dst ${ipv4} `);
     await three.remove();
-    await until("node1 forgets node3", async () => !(await leadsTo(three)));
+    await until("node1 removes its FDB entry for node3", async () => !(await leadsTo(three)));
     assert.ok(await leadsTo(two));
     assert.equal((await one.weft("drift")).status, 0);
     for (const node of nodes) await node.remove();

@@ -4,7 +4,7 @@ import { addressLeaseTable, asFailure, leasedIn, leasesOf } from "../../../src/c
 import { newId, parseAddress, parsePrefix, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 
-test("endpoints get only the answered leases of their network that stay, the lowest first", async () => {
+test("leasedIn returns a network's granted, unreleased endpoint leases in address order", async () => {
   const [store, network, other] = [new MemoryStore(), newId(systemRandom), newId(systemRandom)];
   const answer = (last: number) => parseAddress(`10.0.0.${last}`);
   const leases = [
@@ -29,7 +29,7 @@ test("endpoints get only the answered leases of their network that stay, the low
   );
 });
 
-test("a failure keeps the code of weft's errors, and blames the driver for all others", () => {
+test("asFailure preserves WeftError codes and attributes other errors to the driver", () => {
   assert.deepEqual([new WeftError("PLUGIN_UNREACHABLE", "gone"), "odd"].map(asFailure), [
     { code: "PLUGIN_UNREACHABLE", message: "gone" },
     { code: "INVALID_DRIVER_RESPONSE", message: "odd" },

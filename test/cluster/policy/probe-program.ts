@@ -1,18 +1,19 @@
-// A server on some ports of TCP and UDP, and a client that sends many probes at once. Each line of its input is a list of probes. It
-// answers with the tokens that have come back, and with all that its server has heard since the last line.
+// A TCP and UDP echo server combined with a probe client. Each input line is a list of probes to send
+// concurrently. Each output line lists the tokens that were echoed, plus those the server received since the
+// previous line.
 
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { createInterface } from "node:readline";
 
-/** One probe. The server sends its token back. */
+/** A connectivity probe. The server echoes its token. */
 export interface Probe {
   readonly token: string;
   readonly address: string;
   readonly protocol: "tcp" | "udp";
   readonly port: number;
-  /** When to give up, in ms. */
+  /** Timeout in ms. */
   readonly ms: number;
 }
 
@@ -21,7 +22,7 @@ const heard = new Set<string>();
 async function serve(port: number): Promise<void> {
   const tcp = createServer((socket) =>
     socket
-      .on("error", () => {}) // the client has given up
+      .on("error", () => {}) // the client timed out
       .once("data", (token) => {
         heard.add(String(token));
         socket.end(token);
@@ -30,7 +31,7 @@ async function serve(port: number): Promise<void> {
   const udp = createSocket("udp6").bind(port, "::");
   udp.on("message", (token, from) => {
     heard.add(String(token));
-    udp.send(token, from.port, from.address, () => {}); // the client notices the loss
+    udp.send(token, from.port, from.address, () => {}); // the client retries
   });
   await Promise.all([once(tcp, "listening"), once(udp, "listening")]);
 }
@@ -43,12 +44,12 @@ async function isAnswered({ token, address, protocol, port, ms }: Probe): Promis
       () => false,
     );
   if (protocol === "tcp") {
-    const socket = connect({ host: address, port }).on("error", () => {}); // answer() hears it
+    const socket = connect({ host: address, port }).on("error", () => {}); // seen by answer()
     socket.write(token);
     return answer(socket, "data").finally(() => socket.destroy());
   }
   const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
-  const send = () => socket.send(token, port, address, () => {}); // it is sent again
+  const send = () => socket.send(token, port, address, () => {}); // retried below
   const again = setInterval(send, 500);
   send();
   return answer(socket, "message").finally(() => {

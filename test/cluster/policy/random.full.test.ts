@@ -1,4 +1,5 @@
-// Random policies against the model, by real probes between containers of weft, Docker and Podman on three nodes.
+// Checks random network policies against a reference model, using real traffic between weft, Docker and
+// Podman containers on three nodes.
 
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
@@ -23,7 +24,7 @@ const clusterTest = clusterTests();
 const served = [7000, 7001, 7005];
 const leastProbes = 5000;
 
-/** Starts the probes' program. Returns a function that sends it some probes. */
+/** Starts the probe process and returns a function that submits probes to it. */
 function prober(place: TestPlace, ports = served): (probes: readonly Probe[]) => Promise<readonly string[]> {
   const program = fileURLToPath(new URL("./probe-program.js", import.meta.url));
   const { stdin, stdout } = place.start(process.execPath, [program, ...ports.map(String)], {
@@ -37,7 +38,7 @@ function prober(place: TestPlace, ports = served): (probes: readonly Probe[]) =>
   };
 }
 
-/** A container, or the machine outside. */
+/** A container or the external host. */
 interface Party extends Omit<ModelEnd, "address"> {
   readonly network?: string;
   readonly ipv4: string;
@@ -45,7 +46,7 @@ interface Party extends Omit<ModelEnd, "address"> {
   readonly send: ReturnType<typeof prober>;
 }
 
-/** A client calls `address` and `port`, and reaches `serverPort` of one of `servers`. */
+/** A traffic path: `client` connects to `address`:`port` and reaches a server on `serverPort`. */
 interface Way {
   readonly name: string;
   readonly client: Party;
@@ -56,7 +57,7 @@ interface Way {
   readonly serverPort: number;
 }
 
-clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside }) => {
+clusterTest("enforcement of random policies matches the reference model", async ({ lab, nodes, outside }) => {
   const [one, two, three] = nodes;
   await one.ok(
     "network",
@@ -141,7 +142,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
       node,
       `${engine} run -d ${options} ${engine === "weft" ? "--rootfs /var/lib/rootfs" : "box"} sleep 100000`,
     );
-    await until(`weft knows the labels of ${name}`, async () =>
+    await until(`weft sees the labels of ${name}`, async () =>
       (await node.client.containers()).some(({ Name, Labels }) => Name === name && "role" in Labels),
     );
     parties.push(await partyOf(node, name, network, labels));
@@ -156,7 +157,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
         tasks.push(await partyOf(node, Name, "app", { role: "api", "weft.service": "svc" }));
   }
   const stranger: Party = { name: "outside", ...outsideAddresses, send: prober(outside) };
-  await Promise.all([...parties, ...tasks, stranger].map(({ send }) => send([]))); // until all listen
+  await Promise.all([...parties, ...tasks, stranger].map(({ send }) => send([]))); // wait for startup
   const [ipv4 = "", ipv6 = ""] = (await one.client.service("svc")).VirtualIPs.app ?? [];
 
   const ways = families.flatMap((family): Way[] => {
@@ -182,7 +183,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
       ...parties
         .filter(({ network }) => network === "app")
         .flatMap((client) => onAllPorts("VIP", client, tasks, { ipv4, ipv6 }[family])),
-      // Docker's containers with published ports would call by their second interface.
+      // Skip Docker containers with published ports, which would connect from their second interface.
       ...containers.flatMap(({ node, network, engine, published: port }, at) =>
         network !== "app" || (engine === "docker" && port !== undefined)
           ? []
@@ -274,7 +275,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
     count.denied += probes.filter(({ isAllowed }) => !isAllowed).length;
   }
   console.log(`${count.all} probes agree with the model, and ${count.denied} of them are denied`);
-  // A node's own programs reach a published port, wherever its tasks are.
+  // Host processes can reach a published port despite a deny-all policy, wherever the tasks run.
   await one.client.applyPolicies({ Policies: [{ name: "closed", network: "app", select: {}, ingress: [] }] });
   for (const node of nodes) {
     const probes = ["1", "2"].map(
@@ -282,7 +283,7 @@ clusterTest("no probe disagrees with the model", async ({ lab, nodes, outside })
     );
     assert.deepEqual(await prober(node, [])(probes), ["1", "2"]);
   }
-  // An except leaves a container of Docker out, also if it calls or is called by its second interface.
+  // `except` excludes a Docker container even when the traffic uses its second interface.
   await two.client.removePolicies({
     Names: (await two.client.policies({ filters: { network: ["side"] } })).map(({ Name }) => Name),
   });

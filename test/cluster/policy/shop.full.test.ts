@@ -10,7 +10,7 @@ import { fetched, startLoad } from "../test-services.ts";
 const clusterTest = clusterTests();
 
 clusterTest(
-  "with the suggested policies the shop works, and its proxy no longer reaches the database",
+  "suggested policies keep the shop example working and block the proxy from the database",
   (scene) =>
     withExample("shop", scene, async ({ registry, folder, weft, override }) => {
       const { nodes, outside } = scene;
@@ -32,7 +32,7 @@ clusterTest(
       );
       const urls = nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`);
       const whole = /^shop 1: \d+ starts, \d+ visitors/;
-      await until("the shop works", async () => whole.test(await fetched(outside, urls[0] ?? "")));
+      await until("the shop serves its page", async () => whole.test(await fetched(outside, urls[0] ?? "")));
       const trace = (From: string) => one.client.trace({ From, To: "db", Port: 5432 });
       assert.equal((await trace("shop_proxy")).Reachable, true);
 

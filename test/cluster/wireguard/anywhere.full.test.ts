@@ -13,8 +13,9 @@ import { Nat } from "./nat.ts";
 
 needsKernel("vxlan", "nftables bridge", "WireGuard");
 
-// node1 is the manager, and node2 a marked relay. Both are public. node3 and node5 share a LAN behind one NAT.
-// node4 is behind another NAT, and has the same private address as node3. The tests build on each other.
+// Topology: node1 (manager) and node2 (relay) have public addresses. node3 and node5 share a LAN behind one
+// NAT. node4 is behind another NAT, with the same private address as node3. The tests depend on running in
+// order.
 
 const lab = new TestLab();
 const internet = new TestPlace(join(lab.folder, "run/netns/switch"));
@@ -22,8 +23,8 @@ const nats: Nat[] = [];
 const nodes: TestNode[] = [];
 const containers: TestContainer[] = [];
 const node = (number: number) => nodes[number - 1] ?? assert.fail("the lab is not up");
-const container = (number: number) => containers[number - 1] ?? assert.fail("the containers do not run");
-/** What the Internet has seen besides WireGuard and the managers' port. */
+const container = (number: number) => containers[number - 1] ?? assert.fail("the containers are not running");
+/** Packets captured on the public network, other than WireGuard and manager port traffic. */
 const strangePackets: string[] = [];
 
 before(async () => {
@@ -36,7 +37,7 @@ before(async () => {
   await home.hide(node(3), "192.168.1.3");
   await home.hide(node(5), "192.168.1.5");
   await office.hide(node(4), "192.168.1.3");
-  // Docker's firewall drops forwarded packets.
+  // Mimic Docker's firewall, which drops forwarded packets.
   await node(2).exec(
     "nft",
     "table ip filter { chain FORWARD { type filter hook forward priority 0; policy drop; }; }",
@@ -52,7 +53,7 @@ after(async () => {
 
 async function capture(): Promise<void> {
   const wireguard = "udp and udp[8] >= 1 and udp[8] <= 4 and udp[8:4] & 0xffffff = 0";
-  // Hosts report closed ports by ICMP. ARP, neighbour discovery and IGMP stay on the link.
+  // Ignore ICMP errors for closed ports, and link-local ARP, neighbor discovery and IGMP.
   const filter = `(ip or (ip6 and (tcp or udp))) and not (${wireguard}) and not tcp port 2377 and not igmp and not icmp[0] = 3`;
   const ofIpv6 = "ip6 and udp and ip6[48] >= 1 and ip6[48] <= 4 and ip6[48:4] & 0xffffff = 0";
   const { stdout, stderr } = internet.start(
@@ -63,10 +64,10 @@ async function capture(): Promise<void> {
   assert.ok(stdout !== null && stderr !== null);
   createInterface({ input: stdout }).on("line", (line) => strangePackets.push(line));
   for await (const line of createInterface({ input: stderr })) if (line.includes("listening on")) return;
-  assert.fail("tcpdump has ended");
+  assert.fail("tcpdump exited");
 }
 
-/** Runs one of the tests, and prints the nodes' logs if it fails. */
+/** Defines a test that prints the node logs on failure. */
 function step(name: string, work: (context: TestContext) => Promise<void>): void {
   test(name, (context) =>
     work(context).catch((error: unknown) => {
@@ -76,7 +77,7 @@ function step(name: string, work: (context: TestContext) => Promise<void>): void
   );
 }
 
-/** Pings another container five times a second. Collects the numbers of the answers, and when they came. */
+/** Pings another container five times per second, recording each reply's sequence number and time. */
 function pinging(from: number, to: number) {
   const child = container(from).start("busybox", ["ping", "-i", "0.2", container(to).address("ipv4")], {
     stdio: ["ignore", "pipe", "inherit"],
@@ -89,10 +90,10 @@ function pinging(from: number, to: number) {
   });
   return {
     answers,
-    /** Waits for some further answers. */
+    /** Waits for `count` more replies. */
     async more(count: number): Promise<void> {
       const wanted = answers.length + count;
-      await until(`container ${to} answers container ${from}`, () => answers.length >= wanted);
+      await until(`container ${to} replies to container ${from}`, () => answers.length >= wanted);
     },
     longestGapMs: () => Math.max(...answers.slice(1).map(({ time }, i) => time - (answers[i]?.time ?? time))),
     async end(): Promise<void> {
@@ -102,7 +103,7 @@ function pinging(from: number, to: number) {
   };
 }
 
-/** Returns the ways from a node to the others, by their names. */
+/** Returns a node's path (direct or relayed) to each peer, keyed by peer name. */
 async function waysFrom(number: number): Promise<Readonly<Record<string, string | undefined>>> {
   const { name, client } = node(number);
   return Object.fromEntries(
@@ -110,34 +111,31 @@ async function waysFrom(number: number): Promise<Readonly<Record<string, string 
   );
 }
 
-step(
-  "hosts behind NATs join a cluster with WireGuard, and containers on all of them reach each other by name",
-  async () => {
-    await node(1).ok("cluster", "init", "--wireguard");
-    const token = await node(1).ok("cluster", "join-token", "-q", "worker");
-    for (const one of nodes.slice(1)) {
-      const { status, stderr } = await one.weft("cluster", "join", "--token", token, node(1).ipv4);
-      assert.deepEqual([status, stderr.match(/weft: .*/g)], [0, null], one.name);
+step("hosts behind NAT join over WireGuard, and all their containers reach each other by name", async () => {
+  await node(1).ok("cluster", "init", "--wireguard");
+  const token = await node(1).ok("cluster", "join-token", "-q", "worker");
+  for (const one of nodes.slice(1)) {
+    const { status, stderr } = await one.weft("cluster", "join", "--token", token, node(1).ipv4);
+    assert.deepEqual([status, stderr.match(/weft: .*/g)], [0, null], one.name);
+  }
+  await node(1).ok("node", "update", "--relay", "node2");
+  await node(1).ok("network", "create", "-d", "overlay", "--ipv6", "app");
+  for (const one of nodes) containers.push(await one.run(`on-${one.name}`, "--network", "app"));
+  const agents = await Promise.all(containers.map(({ agent }) => agent));
+  for (const [i, agent] of agents.entries())
+    for (const other of containers.toSpliced(i, 1)) {
+      await until(`${other.name} resolves`, async () => (await agent.name(other.name)).data.length > 0);
+      assert.deepEqual((await agent.name(other.name)).data, [other.address("ipv4")]);
+      for (const family of ["ipv4", "ipv6"] as const)
+        assert.equal(await agent.reach(other.address(family)), container(i + 1).address(family));
     }
-    await node(1).ok("node", "update", "--relay", "node2");
-    await node(1).ok("network", "create", "-d", "overlay", "--ipv6", "app");
-    for (const one of nodes) containers.push(await one.run(`on-${one.name}`, "--network", "app"));
-    const agents = await Promise.all(containers.map(({ agent }) => agent));
-    for (const [i, agent] of agents.entries())
-      for (const other of containers.toSpliced(i, 1)) {
-        await until(`${other.name} has a name`, async () => (await agent.name(other.name)).data.length > 0);
-        assert.deepEqual((await agent.name(other.name)).data, [other.address("ipv4")]);
-        for (const family of ["ipv4", "ipv6"] as const)
-          assert.equal(await agent.reach(other.address(family)), container(i + 1).address(family));
-      }
-    for (const one of containers) await one.end();
-    assert.match(await container(4).exec("ip", "link", "show", "eth0"), / mtu 1370 /);
-    await container(4).exec("busybox", "ping", "-c", "1", "-s", "1342", container(3).address("ipv4"));
-  },
-);
+  for (const one of containers) await one.end();
+  assert.match(await container(4).exec("ip", "link", "show", "eth0"), / mtu 1370 /);
+  await container(4).exec("busybox", "ping", "-c", "1", "-s", "1342", container(3).address("ipv4"));
+});
 
 step(
-  "the hosts on one LAN talk directly, and node ls, node ping, trace and doctor show the ways",
+  "hosts on the same LAN connect directly, and node ls, node ping, trace and doctor show the paths",
   async (context) => {
     assert.deepEqual(await waysFrom(3), {
       node1: "direct",
@@ -161,12 +159,12 @@ step(
   },
 );
 
-step("a restart of a node's daemon, or of its relay's, loses no packet", async () => {
+step("restarting the daemon on a node or its relay drops no packets", async () => {
   const ping = pinging(3, 4);
   await ping.more(3);
   for (const { name } of [node(3), node(4), node(1)]) {
     await lab.ok("kill", name);
-    await ping.more(35); // longer than a way takes to count as lost
+    await ping.more(35); // longer than the path timeout
     await lab.ok("start", name);
     await ping.more(20);
   }
@@ -177,14 +175,14 @@ step("a restart of a node's daemon, or of its relay's, loses no packet", async (
   );
 });
 
-step("a link that somebody has deleted comes back", async () => {
+step("recreates a deleted WireGuard interface", async () => {
   await node(4).exec("ip", "link", "delete", "weft-wg");
   const ping = pinging(3, 4);
   await ping.more(3);
   await ping.end();
 });
 
-step("traffic comes back after a NAT has got another address", async (context) => {
+step("traffic recovers after a NAT's public address changes", async (context) => {
   const pings = [pinging(4, 3), pinging(2, 3)];
   for (const ping of pings) await ping.more(3);
   await nats[0]?.moveTo("198.18.0.111");
@@ -193,7 +191,7 @@ step("traffic comes back after a NAT has got another address", async (context) =
   for (const one of [node(1), node(2)])
     assert.doesNotMatch(await one.exec("wg", "show", "weft-wg", "endpoints"), /198\.18\.0\.101:/);
   context.diagnostic(
-    `without an answer for ${pings.map((ping) => Math.round(ping.longestGapMs())).join(" and ")} ms`,
+    `no replies for ${pings.map((ping) => Math.round(ping.longestGapMs())).join(" and ")} ms`,
   );
   await until(
     "all nodes are ready",
@@ -203,13 +201,13 @@ step("traffic comes back after a NAT has got another address", async (context) =
   );
 });
 
-step("another relay takes over from one that dies, also without a manager", async (context) => {
+step("fails over to another relay, even while the manager is down", async (context) => {
   const ping = pinging(3, 4);
   await ping.more(3);
   await internet.exec("ip", "link", "set", "node1", "down");
   await ping.more(10);
   await ping.end();
-  context.diagnostic(`without an answer for ${Math.round(ping.longestGapMs())} ms`);
+  context.diagnostic(`no replies for ${Math.round(ping.longestGapMs())} ms`);
   assert.equal((await waysFrom(4)).node3, "relay node2");
   await internet.exec("ip", "link", "set", "node1", "up");
   await until(
@@ -218,9 +216,9 @@ step("another relay takes over from one that dies, also without a manager", asyn
   );
 });
 
-step("the Internet has seen only WireGuard, and TLS to the managers' port", async () => {
-  await node(2).exec("busybox", "ping", "-c", "1", node(1).ipv4); // it proves that the capture works
-  await until("the capture has the ping", () => strangePackets.length >= 2);
+step("only WireGuard and manager TLS traffic crosses the public network", async () => {
+  await node(2).exec("busybox", "ping", "-c", "1", node(1).ipv4); // proves that the capture works
+  await until("the ping is captured", () => strangePackets.length >= 2);
   assert.deepEqual(
     strangePackets.filter((line) => !line.includes("ICMP echo")),
     [],
@@ -228,74 +226,68 @@ step("the Internet has seen only WireGuard, and TLS to the managers' port", asyn
   assert.equal(strangePackets.length, 2);
 });
 
-step(
-  "a node reaches nothing behind another one, and a machine outside cannot use an address of the tunnel",
-  async () => {
-    const reaches = (from: TestPlace, ...args: readonly string[]) =>
-      from.exec("busybox", "ping", "-c", "1", "-W", "1", ...args).then(
-        () => true,
-        () => false,
-      );
-    const { PublicKey = "" } = (await node(1).client.node("node3")).Wireguard ?? {};
-    const allowed = (await node(2).exec("wg", "show", "weft-wg", "allowed-ips"))
-      .split("\n")
-      .find((line) => line.startsWith(PublicKey));
-    await node(2).exec(
-      "wg",
-      "set",
-      "weft-wg",
-      "peer",
-      PublicKey,
-      "allowed-ips",
-      [...(allowed ?? "").split(/\s/).slice(1), "192.168.1.0/24"].join(),
+step("nodes cannot reach a peer's LAN, and external hosts cannot reach tunnel addresses", async () => {
+  const reaches = (from: TestPlace, ...args: readonly string[]) =>
+    from.exec("busybox", "ping", "-c", "1", "-W", "1", ...args).then(
+      () => true,
+      () => false,
     );
-    await node(2).exec("ip", "route", "add", "192.168.1.0/24", "dev", "weft-wg");
-    await node(3).exec(
-      "nft",
-      "table ip seen { chain in { type filter hook prerouting priority 0; iifname weft-wg ip daddr 192.168.1.0/24 counter; }; }",
-    );
-    assert.deepEqual(
-      [
-        await reaches(node(2), "192.168.1.3"),
-        await reaches(node(2), "192.168.1.1"),
-        await reaches(node(2), "198.19.0.3"),
-      ],
-      [false, false, true],
-    );
-    assert.match(await node(3).exec("nft", "list table ip seen"), /packets 0 /);
-    await internet.exec("ip", "route", "add", "198.19.0.0/16", "via", node(2).ipv4);
-    assert.deepEqual(
-      [await reaches(internet, "198.19.0.2"), await reaches(internet, node(2).ipv4)],
-      [false, true],
-    );
-    assert.ok(await reaches(container(4), "198.19.0.3"), "a container reaches the nodes");
-    await node(2).ok("drift", "--repair");
-    assert.doesNotMatch(await node(2).exec("wg", "show", "weft-wg", "allowed-ips"), /192\.168/);
-  },
-);
+  const { PublicKey = "" } = (await node(1).client.node("node3")).Wireguard ?? {};
+  const allowed = (await node(2).exec("wg", "show", "weft-wg", "allowed-ips"))
+    .split("\n")
+    .find((line) => line.startsWith(PublicKey));
+  await node(2).exec(
+    "wg",
+    "set",
+    "weft-wg",
+    "peer",
+    PublicKey,
+    "allowed-ips",
+    [...(allowed ?? "").split(/\s/).slice(1), "192.168.1.0/24"].join(),
+  );
+  await node(2).exec("ip", "route", "add", "192.168.1.0/24", "dev", "weft-wg");
+  await node(3).exec(
+    "nft",
+    "table ip seen { chain in { type filter hook prerouting priority 0; iifname weft-wg ip daddr 192.168.1.0/24 counter; }; }",
+  );
+  assert.deepEqual(
+    [
+      await reaches(node(2), "192.168.1.3"),
+      await reaches(node(2), "192.168.1.1"),
+      await reaches(node(2), "198.19.0.3"),
+    ],
+    [false, false, true],
+  );
+  assert.match(await node(3).exec("nft", "list table ip seen"), /packets 0 /);
+  await internet.exec("ip", "route", "add", "198.19.0.0/16", "via", node(2).ipv4);
+  assert.deepEqual(
+    [await reaches(internet, "198.19.0.2"), await reaches(internet, node(2).ipv4)],
+    [false, true],
+  );
+  assert.ok(await reaches(container(4), "198.19.0.3"), "containers can reach tunnel addresses");
+  await node(2).ok("drift", "--repair");
+  assert.doesNotMatch(await node(2).exec("wg", "show", "weft-wg", "allowed-ips"), /192\.168/);
+});
 
-step(
-  "all nodes forget the key of a removed node, and a host that leaves keeps nothing of WireGuard",
-  async () => {
-    const { PublicKey = "none" } = (await node(1).client.node("node5")).Wireguard ?? {};
-    const knows = async (one: TestNode) =>
-      (await one.exec("wg", "show", "weft-wg", "peers")).includes(PublicKey);
-    assert.ok(await knows(node(3)));
-    await node(1).ok("node", "rm", "--force", "node5");
-    for (const one of nodes.slice(0, 4))
-      await until(`${one.name} has dropped the key`, async () => !(await knows(one)));
-    await node(5).ok("cluster", "leave", "--force");
-    assert.doesNotMatch(
-      `${await node(5).exec("ip", "link")} ${await node(5).exec("nft", "list tables")}`,
-      /weft-wg|weft-wireguard/,
-    );
-    assert.equal(await node(5).exec("cat", "/proc/sys/net/ipv4/conf/all/send_redirects"), "1");
-    await joinWorker(node(1), node(5));
-    assert.deepEqual(await waysFrom(5), {
-      node1: "direct",
-      node2: "direct",
-      node3: "direct",
-      node4: "relay node1",
-    });
-  },
-);
+step("peers drop a removed node's key, and leaving the cluster removes all WireGuard state", async () => {
+  const { PublicKey = "none" } = (await node(1).client.node("node5")).Wireguard ?? {};
+  const knows = async (one: TestNode) =>
+    (await one.exec("wg", "show", "weft-wg", "peers")).includes(PublicKey);
+  assert.ok(await knows(node(3)));
+  await node(1).ok("node", "rm", "--force", "node5");
+  for (const one of nodes.slice(0, 4))
+    await until(`${one.name} has dropped the key`, async () => !(await knows(one)));
+  await node(5).ok("cluster", "leave", "--force");
+  assert.doesNotMatch(
+    `${await node(5).exec("ip", "link")} ${await node(5).exec("nft", "list tables")}`,
+    /weft-wg|weft-wireguard/,
+  );
+  assert.equal(await node(5).exec("cat", "/proc/sys/net/ipv4/conf/all/send_redirects"), "1");
+  await joinWorker(node(1), node(5));
+  assert.deepEqual(await waysFrom(5), {
+    node1: "direct",
+    node2: "direct",
+    node3: "direct",
+    node4: "relay node1",
+  });
+});

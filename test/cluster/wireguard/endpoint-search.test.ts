@@ -16,7 +16,7 @@ function nodeAt(...texts: readonly [string, ...string[]]): NodeRecord {
   return { subnets: [parsePrefix("192.168.1.0/24")], wireguard } as unknown as NodeRecord; // endpointsOf() reads nothing else
 }
 
-test("a node looks on its own LAN first, then where the leader has seen the other one, and then where that one says", () => {
+test("tries same-LAN endpoints first, then the one observed by the leader, then advertised ones", () => {
   const own = nodeAt("192.168.1.2");
   const seen = at("203.0.113.1", 1024);
   const rows = [
@@ -43,7 +43,7 @@ const peer = (receivedBytes: number, lastHandshake = Math.sign(receivedBytes)) =
   allowedIps: [],
 });
 
-/** Returns `SECOND: ADDRESS` for each endpoint that gets into the plan in 40 s. */
+/** Simulates 40 s and returns each endpoint attempt as `SECOND: LAST_OCTET`. */
 function attempts(bytesAt: (second: number) => number): readonly string[] {
   const search = new EndpointSearch(endpoints, peer(bytesAt(0)), 0);
   const planned = new Map<number, string>();
@@ -55,27 +55,27 @@ function attempts(bytesAt: (second: number) => number): readonly string[] {
   return [...planned.values()];
 }
 
-test("each endpoint gets the time of one handshake, and none is written while the kernel hears the peer", () => {
+test("tries each endpoint for one handshake interval, and stops while the peer is sending", () => {
   assert.deepEqual(attempts(() => 0).slice(0, 4), ["0: 1", "6: 2", "12: 1", "18: 2"]);
   assert.deepEqual(
     attempts((second) => 1 + Math.floor(second / 11)),
     ["0: 1"],
-    "keepalives of a kernel without its daemon",
+    "kernel keepalives while the peer's daemon is stopped",
   );
   assert.deepEqual(
     attempts((second) => Math.min(second, 20)),
     ["0: 1", "32: 1", "38: 2"],
-    "after a silence, the best one comes first",
+    "restarts from the best endpoint when traffic stops",
   );
-  assert.deepEqual(attempts(() => 500).slice(0, 2), ["0: 1", "12: 1"], "after the daemon's start");
+  assert.deepEqual(attempts(() => 500).slice(0, 2), ["0: 1", "12: 1"], "after a daemon restart");
   assert.deepEqual(
     attempts((second) => (second < 5 ? second : 0)).slice(0, 2),
     ["0: 1", "16: 1"],
-    "a new link has heard nothing",
+    "a counter reset on a new link is not traffic",
   );
 });
 
-test("an endpoint counts as the peer's only while packets come from there", () => {
+test("reports a peer's endpoint only while packets keep arriving from it", () => {
   const search = new EndpointSearch(endpoints, peer(5), 0);
   search.follow(() => [], peer(5), 1000);
   assert.equal(search.heardFrom(1000), undefined);
@@ -83,7 +83,7 @@ test("an endpoint counts as the peer's only while packets come from there", () =
   assert.deepEqual([search.heardFrom(13_999), search.heardFrom(14_000)], [roamed, undefined]);
 });
 
-test("bytes without a handshake in the last three minutes are attempts that get no answer", () => {
+test("ignores received bytes if there was no handshake in the last three minutes", () => {
   const search = new EndpointSearch(endpoints, undefined, 0);
   const isHeardAt = (second: number, lastHandshake: number) => {
     search.follow(() => [], peer(second, lastHandshake), second * 1000);
@@ -95,6 +95,6 @@ test("bytes without a handshake in the last three minutes are attempts that get 
   );
   assert.ok(
     new EndpointSearch(endpoints, peer(5), 0).isHeard(11_999),
-    "a daemon that starts believes the kernel",
+    "a starting daemon trusts the existing kernel state",
   );
 });

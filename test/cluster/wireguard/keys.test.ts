@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newPrivateKey, publicKeyOf } from "../../../src/cluster/wireguard/keys.ts";
 
-test("the public key is that of X25519", () => {
-  // Alice's keys of RFC 7748 §6.1.
+test("derives the X25519 public key", () => {
+  // Alice's key pair from RFC 7748 §6.1.
   const bytes = () => Buffer.from("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a", "hex");
   assert.equal(
     Buffer.from(publicKeyOf(newPrivateKey({ bytes })), "base64").toString("hex"),

@@ -8,7 +8,7 @@ needsKernel("vxlan", "nftables bridge", "WireGuard", "ESP");
 
 const clusterTest = clusterTests({ joined: false });
 
-/** Gives a node a firewall that lets in only answers, WireGuard's link, and these rules' packets. */
+/** Installs a firewall that accepts only established traffic, the WireGuard link and `rules`. */
 const close = (node: TestNode, rules: string) =>
   node.exec(
     "nft",
@@ -17,7 +17,7 @@ const close = (node: TestNode, rules: string) =>
   );
 
 clusterTest(
-  "a host that joins hears that the manager's port of WireGuard is closed",
+  "join warns when the manager's WireGuard port is blocked",
   async ({ nodes: [one, two, three] }) => {
     for (const node of [two, three]) await close(node, "");
     await close(one, "tcp dport 2377 accept; udp dport 4000 drop;");
@@ -50,11 +50,11 @@ clusterTest(
 );
 
 clusterTest(
-  "etcd, the routing mesh and an encrypted network work inside WireGuard",
+  "etcd, the routing mesh and an encrypted network work over WireGuard",
   async ({ lab, nodes, outside }) => {
     const [one, two, three] = nodes;
     await one.ok("node", "promote", "node2");
-    await until("both managers answer", () =>
+    await until("both managers form a quorum", () =>
       two.client.cluster().then(
         ({ Quorum }) => Quorum.Reached && Quorum.Required === 2,
         () => false,
@@ -100,12 +100,12 @@ clusterTest(
 );
 
 clusterTest(
-  "the only open manager moves to another port, and the quorum returns",
+  "quorum recovers after the only reachable manager changes its WireGuard port",
   async ({ nodes: [one, two] }) => {
     await close(one, "tcp dport 2377 accept; udp dport { 4000, 5000 } accept;");
     await one.ok("cluster", "join", "--wireguard-port", "5000", one.ipv4);
     assert.equal(await one.exec("wg", "show", "weft-wg", "listen-port"), "5000");
-    await until("the other manager records a change", () =>
+    await until("the other manager accepts a write", () =>
       two.client.updateNode("node3", { Labels: { moved: "yes" } }).then(
         () => true,
         () => false,

@@ -5,33 +5,36 @@ import type { WireguardEndpoint } from "../../../src/kernel/netlink/index.ts";
 import type { DaemonLife } from "../node/daemon-life.ts";
 import type { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
 
-/** A router before some hosts. It gives each flow another port, and lets in only answers. With `forwardsTo`, that host gets all the rest. */
+/**
+ * A symmetric NAT: each flow gets its own port, and only replies are let in. Unsolicited traffic goes to
+ * `forwardsTo`, if set.
+ */
 export interface MemoryNat {
   address: IpAddress;
   readonly forwardsTo?: MemoryHost;
 }
 
-/** What a kernel learns about a peer by itself. */
+/** Peer state that the kernel learns from traffic. */
 interface Learnt {
   endpoint: WireguardEndpoint | undefined;
   receivedBytes: number;
 }
 
-/** One host's link: its objects, and what it has learnt by its peers' keys. */
+/** A host's WireGuard link: its kernel objects and its peer state, keyed by public key. */
 interface Link {
   objects: readonly KernelObject[];
   readonly peers: Map<string, Learnt>;
-  /** How many of the kernel's operations this state has taken. */
+  /** The number of kernel operations already applied to this state. */
   operations: number;
 }
 
-/** Whether an address is in the default subnet of WireGuard. */
+/** Whether an address is in the default WireGuard subnet. */
 export const isInTunnel = (address: string) => address.startsWith("198.19.");
 
-/** WireGuard between hosts in memory. It obeys the objects in their kernels: keys, allowed IPs, endpoints and forwarding. */
+/** Simulates WireGuard from the keys, allowed IPs, endpoints and forwarding in each host's kernel. */
 export class MemoryWireguard {
   readonly nats = new Map<MemoryHost, MemoryNat>();
-  /** The directions in which a firewall drops UDP, each as "FROM TO" with the hosts' names. */
+  /** Directions in which a firewall drops UDP, as "FROM TO" hostnames. */
   readonly blocked = new Set<string>();
   /** How many probes the daemons have sent. */
   probes = 0;
@@ -43,14 +46,14 @@ export class MemoryWireguard {
     this.#cluster = cluster;
   }
 
-  /** Returns what a daemon uses. */
+  /** Returns the WireGuard API for a daemon. */
   networkOf(host: MemoryHost, life: DaemonLife): WireguardNetwork {
     return {
       wireguardPeers: () =>
         this.#objects(host, "wireguard-peer").map(({ publicKey }) => ({
           publicKey,
           ...this.#learnt(host, publicKey),
-          lastHandshake: this.#learnt(host, publicKey).receivedBytes, // each packet makes one here
+          lastHandshake: this.#learnt(host, publicKey).receivedBytes, // one handshake per packet
           allowedIps: this.#objects(host, "wireguard-route").flatMap(({ peer, prefix }) =>
             peer === publicKey ? prefix : [],
           ),
@@ -71,12 +74,12 @@ export class MemoryWireguard {
     };
   }
 
-  /** Whether a host's link has an address. */
+  /** Whether `address` is assigned to the host's WireGuard link. */
   has(host: MemoryHost, address: string): boolean {
     return this.#objects(host, "address").some((one) => addressPart(one.address) === address);
   }
 
-  /** Sends a packet into a host's link. Returns the host that gets it in the end, or undefined if it is lost. */
+  /** Routes a packet through the tunnel. Returns the final recipient, or undefined if dropped. */
   carry(host: MemoryHost, source: IpAddress, destination: IpAddress, hops = 2): MemoryHost | undefined {
     if (this.has(host, destination)) return host;
     const receiver = this.#send(host, this.#peerFor(host, destination));
@@ -89,18 +92,18 @@ export class MemoryWireguard {
     return forwards && hops > 1 ? this.carry(receiver, source, destination, hops - 1) : undefined;
   }
 
-  /** Returns the address from which a host's connections to a machine outside its LAN come. */
+  /** Returns a host's source address as seen from outside its LAN. */
   outerAddressOf(host: MemoryHost): IpAddress {
     return this.nats.get(host)?.address ?? host.address;
   }
 
-  /** Whether a host can begin a flow to another one, outside the tunnel. */
+  /** Whether `from` can initiate a flow to `to` outside the tunnel. */
   reaches(from: MemoryHost, to: MemoryHost): boolean {
     const nat = this.nats.get(to);
     return nat === undefined || nat === this.nats.get(from) || nat.forwardsTo === to;
   }
 
-  /** Sends an encrypted packet. It counts only if the answer would pass too, because the handshake needs that. */
+  /** Sends an encrypted packet. The return path must work too, because the handshake needs it. */
   #send(host: MemoryHost, key: string | undefined): MemoryHost | undefined {
     const own = this.#device(host)?.publicKey;
     if (key === undefined || own === undefined) return undefined;
@@ -117,7 +120,7 @@ export class MemoryWireguard {
     if (!this.#objects(receiver, "wireguard-peer").some(({ publicKey }) => publicKey === own))
       return undefined;
     const there = this.#learnt(receiver, own);
-    // A NAT lets in only what comes from where its host sends.
+    // A NAT accepts packets only from endpoints that the host behind it sends to.
     if (!this.reaches(host, receiver) && !this.#isAt(host, receiver, there.endpoint)) return undefined;
     there.endpoint = this.#sourceOf(host, receiver);
     there.receivedBytes++;
@@ -177,7 +180,7 @@ export class MemoryWireguard {
   }
 }
 
-/** Returns a router with the public address 203.0.113.NUMBER. */
+/** Returns a NAT with the public address 203.0.113.NUMBER. */
 export function natAt(number: number): MemoryNat {
   return { address: parseAddress(`203.0.113.${number}`) };
 }

@@ -3,7 +3,10 @@ import { createNetns, removeNetns } from "../../../src/kernel/netlink/index.ts";
 import type { TestLab } from "../../lab/test-lab.ts";
 import { type TestNode, TestPlace } from "../test-cluster.ts";
 
-/** A home router in a lab. It has one address on the lab's switch, and lets in only answers. Each such router's LAN is 192.168.1.0/24. */
+/**
+ * A home NAT router with one address on the lab switch. It accepts only replies from the WAN, and its LAN is
+ * always 192.168.1.0/24.
+ */
 export class Nat extends TestPlace {
   readonly #switch: TestPlace;
 
@@ -12,7 +15,7 @@ export class Nat extends TestPlace {
     this.#switch = new TestPlace(join(lab.folder, "run/netns/switch"));
   }
 
-  /** With `randomPorts`, each flow gets another port, so that no two such NATs let their hosts reach each other. */
+  /** `randomPorts` creates a symmetric NAT. Hosts behind two of them cannot connect directly. */
   static async create(
     lab: TestLab,
     name: string,
@@ -53,7 +56,7 @@ export class Nat extends TestPlace {
     await node.exec("ip", "-6", "route", "flush", "default");
   }
 
-  /** Gives the router another public address, as a provider does at night. The kernel forgets the router's flows then. */
+  /** Changes the public address, as an ISP might. This also drops the router's conntrack entries. */
   moveTo(address: string): Promise<void> {
     return batch(this, ["address flush dev wan", `address add ${address}/24 dev wan`]);
   }

@@ -8,7 +8,10 @@ import { nodeRecord } from "../manager/node-fixture.ts";
 import { natAt } from "./memory-wireguard.ts";
 import { idOf, type Scene, scene, waysOf } from "./wireguard-scene.ts";
 
-/** Asks about the first of some nodes. Each is `ROLE ADDRESS`, with the further words `silent`, or `seen` at 203.0.113.1. */
+/**
+ * Returns why the first node is needed as a relay. Each node is `ROLE ADDRESS`, optionally followed by
+ * `silent` (unreachable) or `seen` (observed at 203.0.113.1).
+ */
 function whyNeeded(...texts: readonly string[]): string | undefined {
   const nodes = texts.map((text, index) => {
     const [role, named = ""] = text.split(" ");
@@ -28,7 +31,7 @@ function whyNeeded(...texts: readonly string[]): string | undefined {
   });
 }
 
-test("a relay is needed unless one that answers is as easy to reach", () => {
+test("a relay is required unless another live relay is at least as reachable", () => {
   const rows: readonly (readonly [leaving: string, staying: string, isNeeded: boolean])[] = [
     ["manager 192.0.2.1", "manager 192.0.2.2", false],
     ["manager 192.0.2.1", "relay 2001:db8::2", false],
@@ -54,13 +57,13 @@ test("a relay is needed unless one that answers is as easy to reach", () => {
   }
 });
 
-test("a silent node needs its relay, unless it can ask a manager for another one", () => {
+test("an offline node still needs its relay, unless it can reach a manager to learn of another", () => {
   const nodes = ["relay 192.0.2.1", "relay 192.0.2.2", "worker 10.0.0.3 silent"];
   assert.match(whyNeeded(...nodes, "manager 10.0.0.4") ?? "", /^node host3 does not answer/);
   assert.equal(whyNeeded(...nodes, "manager 192.0.2.4"), undefined);
 });
 
-/** Returns a public manager, a manager behind a NAT, and a worker behind another one. */
+/** Adds a public manager, plus a manager and a worker behind separate NATs. */
 async function withOnePublicHost(s: Scene) {
   const hosts = [
     await s.add(),
@@ -71,7 +74,7 @@ async function withOnePublicHost(s: Scene) {
   return hosts;
 }
 
-scene("no command ends the only public relay, except by force", async (s, cluster) => {
+scene("removing the only public relay requires --force", async (s, cluster) => {
   const [open, manager, worker] = await withOnePublicHost(s);
   const operations = new HostCluster(manager.node);
   const refuses = (command: Promise<void>, advice: string) =>
@@ -88,14 +91,14 @@ scene("no command ends the only public relay, except by force", async (s, cluste
   await cluster.during(operations.removeNode("host1", { force: true }));
 });
 
-scene("a needed manager that leaves by force takes no vote with it", async (s, cluster) => {
+scene("keeps quorum when a manager needed as a relay force-leaves", async (s, cluster) => {
   const [open, manager] = await withOnePublicHost(s);
   await cluster.during(open.node.leave({ force: true }));
   await s.pass(15);
   assert.deepEqual([manager.node.hasQuorum, manager.node.records.nodes.length], [true, 2]);
 });
 
-scene("a restore keeps a former manager as a relay only if it is needed, and says so", async (s, cluster) => {
+scene("restore keeps an old manager as a relay only if needed, with a warning", async (s, cluster) => {
   const [open, manager, worker] = await withOnePublicHost(s);
   const spare = await s.add(() => natAt(3), { role: "manager" });
   const lost = await s.add();
@@ -113,7 +116,7 @@ scene("a restore keeps a former manager as a relay only if it is needed, and say
   assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
 });
 
-scene("a relay without its daemon takes over, also after another node has become a relay", async (s) => {
+scene("fails over to a relay with a stopped daemon, even after the relay set changes", async (s) => {
   const [manager, late, stopped] = [await s.add(), await s.add(() => natAt(3)), await s.add()];
   const [one, other] = [await s.add(() => natAt(1)), await s.add(() => natAt(2))];
   await s.mark(stopped);
@@ -124,7 +127,7 @@ scene("a relay without its daemon takes over, also after another node has become
   assert.equal(waysOf(one).host5, "relay host3");
 });
 
-/** Returns two public workers that relay, a manager behind a NAT, and a worker behind another one. */
+/** Adds two public relay workers, plus a manager and a worker behind separate NATs. */
 async function withTwoPublicRelays(s: Scene) {
   const [one, manager, worker] = await withOnePublicHost(s);
   const other = await s.add();
@@ -134,29 +137,26 @@ async function withTwoPublicRelays(s: Scene) {
   return { one, other, manager, worker };
 }
 
-scene("of two public relays that leave at once, one stays", async (s, cluster) => {
+scene("only one of two public relays can leave when both try concurrently", async (s, cluster) => {
   const { one, other, manager, worker } = await withTwoPublicRelays(s);
   await cluster.during(Promise.allSettled([one, other].map(({ node }) => node.leave({ force: false }))));
   assert.equal(manager.node.manager.nodes().length, 3);
   assert.ok((await s.secondsUntilConnected(manager, worker)) < 30);
 });
 
-scene(
-  "while the other relay is off, a relay keeps its port, and only force takes its mark",
-  async (s, cluster) => {
-    const { one, other, manager } = await withTwoPublicRelays(s);
-    await one.powerOff();
-    await s.pass(30);
-    const moving = other.node.join({ manager: { host: manager.address, port: 2377 }, wireguardPort: 4000 });
-    await assert.rejects(cluster.during(moving), /new port, but host1 does not answer/);
-    const unmark = (Force: boolean) =>
-      cluster.during(new HostCluster(manager.node).updateNode("host4", { Relay: false, Force }));
-    await assert.rejects(unmark(false), /all other relays are silent/);
-    await unmark(true);
-  },
-);
+scene("the last live relay cannot change its port, and disabling it requires force", async (s, cluster) => {
+  const { one, other, manager } = await withTwoPublicRelays(s);
+  await one.powerOff();
+  await s.pass(30);
+  const moving = other.node.join({ manager: { host: manager.address, port: 2377 }, wireguardPort: 4000 });
+  await assert.rejects(cluster.during(moving), /new port, but host1 does not answer/);
+  const unmark = (Force: boolean) =>
+    cluster.during(new HostCluster(manager.node).updateNode("host4", { Relay: false, Force }));
+  await assert.rejects(unmark(false), /all other relays are silent/);
+  await unmark(true);
+});
 
-scene("force demotes a needed manager without a mark", async (s, cluster) => {
+scene("force demotes a manager that is needed as a relay", async (s, cluster) => {
   const [, manager] = await withOnePublicHost(s);
   await cluster.during(new HostCluster(manager.node).updateNode("host1", { Role: "worker", Force: true }));
   assert.deepEqual(manager.node.wireguard.relays, [2]);

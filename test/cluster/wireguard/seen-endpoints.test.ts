@@ -3,18 +3,18 @@ import { test } from "node:test";
 import { endpointToRecord } from "../../../src/cluster/wireguard/seen-endpoints.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 
-test("the leader records only what a node cannot say itself", () => {
+test("the leader records an observed endpoint only if it differs from the advertised ones", () => {
   const at = (address: string, port = 51820) => ({ address: parseAddress(address), port });
   const [named, otherPort, nat] = [at("192.0.2.1"), at("192.0.2.1", 4000), at("203.0.113.1")];
   const wireguard = { key: "", ...named, addresses: [named.address] };
   for (const [what, heard, recorded, wanted] of [
     ["a NAT", nat, undefined, nat],
     ["another port", otherPort, nat, otherPort],
-    ["silence", undefined, nat, nat],
-    ["an address that leads nowhere", at("127.0.0.1"), nat, nat],
+    ["no traffic", undefined, nat, nat],
+    ["an unroutable address", at("127.0.0.1"), nat, nat],
     ["nothing new", named, undefined, undefined],
     ["a leader behind the same NAT", named, nat, nat],
-    ["a former port", named, otherPort, undefined],
+    ["a stale port", named, otherPort, undefined],
   ] as const)
     assert.deepEqual(endpointToRecord({ wireguard }, heard, recorded), wanted, what);
 });

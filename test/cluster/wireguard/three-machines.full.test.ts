@@ -1,5 +1,6 @@
-// The guide docs/guides/three-machines.md, with real ssh, systemd and WireGuard. busybox stands in for the images of Docker Hub.
-// The hosts have weft already, because a guest takes ten minutes for each installation. test/package/laptop.full.test.ts installs.
+// Follows docs/guides/three-machines.md with real SSH, systemd and WireGuard, using busybox instead of Docker
+// Hub images. weft is preinstalled, because each install takes ten minutes in a VM.
+// test/package/laptop.full.test.ts covers installation.
 
 import assert from "node:assert/strict";
 import { appendFileSync, writeFileSync } from "node:fs";
@@ -28,7 +29,7 @@ services:
       placement: { constraints: [node.hostname==c] }
 `;
 
-test("a laptop joins two public machines and one at home, and runs an application on them", () =>
+test("builds a cluster of two public hosts and one NATed host from a laptop, and deploys a stack", () =>
   withLaptop(
     async (laptop) => {
       const { run, start, folder, hosts } = laptop;
@@ -42,7 +43,7 @@ test("a laptop joins two public machines and one at home, and runs an applicatio
         ways = await run("weft node ls --format '{{.Hostname}} {{.Status}} {{.Path}}'");
         return /^b ready direct.*\nc ready direct/m.test(ways);
       };
-      await until("all talk directly", talkDirectly, () => ways);
+      await until("all nodes have a direct path", talkDirectly, () => ways);
       await run("weft node ping");
 
       await busyboxImage(folder);
@@ -66,12 +67,12 @@ test("a laptop joins two public machines and one at home, and runs an applicatio
         "shop_default.weft.internal\n",
       );
       const page = "busybox wget -qO- http://db.shop_default.weft.internal:5432/hostname || true";
-      await until("a program of b reaches the task at home", () => hosts.b.run(page) === "db\n");
+      await until("a process on b reaches the task behind NAT", () => hosts.b.run(page) === "db\n");
     },
     { isInstalled: true },
   ));
 
-/** Moves the host c to a LAN, where ssh calls it `home`. The laptop is that LAN's router, and lets in only answers. */
+/** Moves host c behind a NAT, with the laptop as its router and `home` as its SSH alias. */
 async function hideAtHome({ run, folder, hosts: { c } }: Laptop): Promise<void> {
   await run(`set -e; PATH=$PATH:/usr/sbin
     ip link set to-c nomaster && ip address add 192.168.1.1/24 dev to-c

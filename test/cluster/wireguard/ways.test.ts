@@ -28,7 +28,7 @@ class Pair {
     return this.ends.map(({ chosen }) => chosen);
   }
 
-  /** `passes` says whether a probe of one end arrives. */
+  /** Runs the probe loop. `passes` decides whether a probe is delivered. */
   run(seconds: number, passes: (way: Way, from: 0 | 1) => boolean): void {
     const send = (from: 0 | 1, way: Way) => {
       const to = from === 0 ? 1 : 0;
@@ -43,7 +43,7 @@ class Pair {
   }
 }
 
-test("whatever was lost before, both ends agree on a way that works, and on the direct one if it does", () => {
+test("after any packet loss, both peers converge on a working path, preferring the direct one", () => {
   const way = fc.constantFrom(...all);
   const weather = fc.array(fc.tuple(fc.integer({ min: 1, max: 8 }), fc.subarray(all), fc.subarray(all)), {
     minLength: 1,
@@ -64,7 +64,7 @@ test("whatever was lost before, both ends agree on a way that works, and on the 
   );
 });
 
-test("a way counts as lost after five seconds, and another one has to work for two", () => {
+test("fails over after five seconds of loss, once another path has worked for two seconds", () => {
   const pair = new Pair();
   pair.run(5, () => true);
   pair.run(6, (way) => way !== directWay);
@@ -73,7 +73,7 @@ test("a way counts as lost after five seconds, and another one has to work for t
   assert.deepEqual(pair.chosen, [7, 7]);
 });
 
-test("the way stays while nothing answers, and the first way to answer again does not win", () => {
+test("keeps the current path through a total outage, even if another path recovers first", () => {
   const pair = new Pair(9);
   pair.run(30, () => false);
   pair.run(1, (way) => way === 7);
@@ -81,7 +81,7 @@ test("the way stays while nothing answers, and the first way to answer again doe
   assert.deepEqual(pair.chosen, [9, 9]);
 });
 
-test("both ends leave a node that is no relay any more", () => {
+test("both peers stop using a node that is no longer a relay", () => {
   const { ends } = new Pair(9);
   for (const end of ends) end.choose([7], 0);
   assert.deepEqual(
@@ -90,7 +90,7 @@ test("both ends leave a node that is no relay any more", () => {
   );
 });
 
-test("only the leading end chooses, and a relay cannot draw the traffic from a direct way", () => {
+test("only the leading peer selects the path, and a relay cannot hijack a direct path", () => {
   const [leader, follower] = new Pair().ends;
   leader.hear(7, uses, 0);
   follower.hear(directWay, uses, 0);
@@ -105,7 +105,7 @@ test("only the leading end chooses, and a relay cannot draw the traffic from a d
   assert.equal(follower.chosen, 7);
 });
 
-test("a node that changes its mind all the time causes two changes a second", () => {
+test("limits a flapping peer to two path changes per second", () => {
   const follower = new Ways(false, directWay, () => false);
   let changes = 0;
   for (let now = 0; now < 2000; now++) {
@@ -116,7 +116,7 @@ test("a node that changes its mind all the time causes two changes a second", ()
   assert.equal(changes, 4);
 });
 
-test("only the probe that ends a silence gets an answer at once", () => {
+test("replies immediately only to the first probe after a gap", () => {
   const ways = new Ways(true, directWay, () => false);
   assert.deepEqual(
     [0, 4999, 9999].map((now) => ways.hear(7, works, now)),
@@ -124,7 +124,7 @@ test("only the probe that ends a silence gets an answer at once", () => {
   );
 });
 
-test("while the other daemon is away, a relay's forged probes draw no traffic from a kernel that answers", () => {
+test("forged relay probes cannot hijack a live direct path while the peer's daemon is stopped", () => {
   const pair = new Pair();
   pair.kernelsHear = true;
   const forge = (from: number, to: number) => {
@@ -135,7 +135,7 @@ test("while the other daemon is away, a relay's forged probes draw no traffic fr
       }
   };
   forge(0, 20_000);
-  for (const end of pair.ends) end.hear(directWay, { hears: false, uses: true }, 20_000); // the daemon has started again
+  for (const end of pair.ends) end.hear(directWay, { hears: false, uses: true }, 20_000); // the daemon restarted
   forge(20_000, 22_000);
   assert.deepEqual(pair.chosen, [directWay, directWay]);
   pair.kernelsHear = false;

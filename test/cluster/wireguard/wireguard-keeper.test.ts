@@ -13,7 +13,7 @@ import { natAt } from "./memory-wireguard.ts";
 import { idOf, ofWireguard, scene, waysOf } from "./wireguard-scene.ts";
 
 scene(
-  "nodes talk directly if one reaches the other, and else by a relay that a user trusts",
+  "nodes connect directly when possible, and otherwise through a designated relay",
   async (s, cluster) => {
     const [home, office] = [natAt(1), natAt(2)];
     const [manager, open] = [await s.add(), await s.add()];
@@ -44,21 +44,21 @@ scene(
     assert.equal(waysOf(four).host5, "relay host2");
     cluster.wireguard.blocked.clear();
     await cluster.time.run(4000);
-    assert.equal(waysOf(four).host3, "relay host2", "a way that works stays");
+    assert.equal(waysOf(four).host3, "relay host2", "a working relay path is kept");
     await s.mark(open, false);
     assert.equal(waysOf(five).host4, "relay host1");
     blockManager();
     await cluster.time.run(8000);
-    assert.ok(!s.connects(three, four), "a worker without the mark passes nothing on");
+    assert.ok(!s.connects(three, four), "a worker that is not a relay does not forward");
     assert.equal(waysOf(three).host4, "relay host1 (silent)");
   },
 );
 
-scene("both ends leave a direct way that breaks, and return when it works again", async (s, cluster) => {
+scene("peers fail over to a relay and return once the direct path recovers", async (s, cluster) => {
   const [, two, three] = [await s.add(), await s.add(), await s.add()];
   const probes = cluster.wireguard.probes;
   await cluster.time.run(2000);
-  assert.equal(cluster.wireguard.probes - probes, 2 * 6, "no relay is probed while the direct ways work");
+  assert.equal(cluster.wireguard.probes - probes, 2 * 6, "relays are not probed while direct paths work");
   cluster.wireguard.blocked.add("host3 host2");
   assert.ok((await s.secondsUntilConnected(two, three)) <= 14);
   assert.deepEqual([waysOf(two).host3, waysOf(three).host2], ["relay host1", "relay host1"]);
@@ -68,52 +68,46 @@ scene("both ends leave a direct way that breaks, and return when it works again"
   assert.ok(s.connects(two, three));
 });
 
-scene(
-  "a daemon that starts takes over the ways and the endpoints, and writes nothing",
-  async (s, cluster) => {
-    const office = natAt(2);
-    const hosts = [await s.add(), await s.add(() => natAt(1)), await s.add(() => office)] as const;
-    for (const host of hosts) {
-      await host.kill();
-      await cluster.time.run(6000);
-      const written = host.kernel.operations.length;
-      await cluster.during(host.start());
-      await cluster.time.run(4000);
-      const operations = host.kernel.operations.slice(written);
-      assert.deepEqual(
-        operations.filter(({ object }) => object.kind.startsWith("wireguard")),
-        [],
-      );
-      assert.ok(s.connects(hosts[1], hosts[2]));
-    }
-    office.address = natAt(9).address;
-    assert.ok((await s.secondsUntilConnected(hosts[1], hosts[2])) <= 1);
-    await hosts[0].powerOff();
-    await cluster.during(hosts[0].start());
-    assert.ok((await s.secondsUntilConnected(hosts[1], hosts[2])) <= 2, "after a reboot of the relay");
-  },
-);
+scene("a restarted daemon adopts existing paths and endpoints without kernel writes", async (s, cluster) => {
+  const office = natAt(2);
+  const hosts = [await s.add(), await s.add(() => natAt(1)), await s.add(() => office)] as const;
+  for (const host of hosts) {
+    await host.kill();
+    await cluster.time.run(6000);
+    const written = host.kernel.operations.length;
+    await cluster.during(host.start());
+    await cluster.time.run(4000);
+    const operations = host.kernel.operations.slice(written);
+    assert.deepEqual(
+      operations.filter(({ object }) => object.kind.startsWith("wireguard")),
+      [],
+    );
+    assert.ok(s.connects(hosts[1], hosts[2]));
+  }
+  office.address = natAt(9).address;
+  assert.ok((await s.secondsUntilConnected(hosts[1], hosts[2])) <= 1);
+  await hosts[0].powerOff();
+  await cluster.during(hosts[0].start());
+  assert.ok((await s.secondsUntilConnected(hosts[1], hosts[2])) <= 2, "after the relay reboots");
+});
+
+scene("reaches a port-forwarded node at its observed or advertised endpoint", async (s, cluster) => {
+  const forwarding = (number: number) => (host: MemoryHost) => ({ ...natAt(number), forwardsTo: host });
+  const [, seen] = [await s.add(), await s.add(forwarding(1))];
+  const said = await s.add(forwarding(2), { advertise: "203.0.113.2", wireguardPort: 4000 });
+  const hidden = await s.add(() => natAt(3));
+  await cluster.time.run(10_000);
+  assert.deepEqual(waysOf(hidden), { host1: "direct", host2: "direct", host3: "direct" });
+  assert.equal(said.node.records.own?.wireguard?.addresses[0], "203.0.113.2");
+  assert.deepEqual(hidden.node.wireguard.statusOf(idOf(seen))?.heardFrom, {
+    address: "203.0.113.1",
+    port: 51820,
+  });
+  assert.equal(seen.node.records.own?.mtu, 1420);
+});
 
 scene(
-  "a node behind a forwarded port is found where the leader sees it, or where it says",
-  async (s, cluster) => {
-    const forwarding = (number: number) => (host: MemoryHost) => ({ ...natAt(number), forwardsTo: host });
-    const [, seen] = [await s.add(), await s.add(forwarding(1))];
-    const said = await s.add(forwarding(2), { advertise: "203.0.113.2", wireguardPort: 4000 });
-    const hidden = await s.add(() => natAt(3));
-    await cluster.time.run(10_000);
-    assert.deepEqual(waysOf(hidden), { host1: "direct", host2: "direct", host3: "direct" });
-    assert.equal(said.node.records.own?.wireguard?.addresses[0], "203.0.113.2");
-    assert.deepEqual(hidden.node.wireguard.statusOf(idOf(seen))?.heardFrom, {
-      address: "203.0.113.1",
-      port: 51820,
-    });
-    assert.equal(seen.node.records.own?.mtu, 1420);
-  },
-);
-
-scene(
-  "a removed node's key is gone at once, and its own host keeps nothing of WireGuard",
+  "peers drop a removed node's key immediately, and the node tears down WireGuard",
   async (s, cluster) => {
     const [manager, two, three] = [await s.add(), await s.add(), await s.add()];
     const key = three.node.records.own?.wireguard?.key ?? "none";
@@ -128,7 +122,7 @@ scene(
   },
 );
 
-scene("a removed node's key goes also while an update of the host waits", async (s, cluster) => {
+scene("drops a removed node's key even while a host update is blocked", async (s, cluster) => {
   const [manager, two, three] = [await s.add(), await s.add(), await s.add()];
   const key = three.node.records.own?.wireguard?.key ?? "none";
   const waiting = new AbortController();
@@ -140,7 +134,7 @@ scene("a removed node's key goes also while an update of the host waits", async 
   };
   await cluster.during(manager.node.manager.updateNode(idOf(three), { isRelay: true }));
   await cluster.time.run(20);
-  assert.equal(records.save, save, "an update has begun");
+  assert.equal(records.save, save, "an update is in progress");
   await cluster.during(manager.node.manager.removeNode(idOf(three)));
   await cluster.time.run(20);
   assert.ok(!ofWireguard(two).some((one) => one.includes(key)));
@@ -148,7 +142,7 @@ scene("a removed node's key goes also while an update of the host waits", async 
 });
 
 scene(
-  "a node that reaches its manager only inside the tunnel is not taken for a thief",
+  "connecting to the manager through the tunnel does not trigger stolen-key detection",
   async (s, cluster) => {
     const [manager, worker] = [await s.add(), await s.add(() => natAt(1))];
     cluster.block(worker);
@@ -160,7 +154,7 @@ scene(
   },
 );
 
-scene("no private key gets into the cluster's records or into a log", async (s, cluster) => {
+scene("private keys never appear in RPCs, cluster records or logs", async (s, cluster) => {
   const answers: unknown[] = [];
   cluster.exchanges.subscribe(({ body, answer }) => answers.push(body, answer));
   const hosts = [await s.add(), await s.add()] as const;
@@ -172,7 +166,7 @@ scene("no private key gets into the cluster's records or into a log", async (s, 
   }
 });
 
-scene("a node asks its manager outside the tunnel, and can move to another port", async (s, cluster) => {
+scene("a node calls its manager outside the tunnel and can change its port", async (s, cluster) => {
   const [manager, worker] = [await s.add(), await s.add()];
   await worker.kill();
   await cluster.during(worker.start());
@@ -186,11 +180,11 @@ scene("a node asks its manager outside the tunnel, and can move to another port"
   assert.equal(
     worker.node.records.get(seenTable, idOf(worker)),
     undefined,
-    "the leader has seen nothing new",
+    "the observed endpoint matches the advertised one",
   );
 });
 
-scene("another firewall lets a relay's packets pass, also on a host without networks", async (s, cluster) => {
+scene("a relay adds an accept rule to third-party firewalls, even with no networks", async (s, cluster) => {
   const [, worker] = [await s.add(), await s.add()];
   const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
   worker.kernel.addForeignChains([{ netns: hostNetns, ...chain }]);
@@ -203,7 +197,7 @@ scene("another firewall lets a relay's packets pass, also on a host without netw
   }
 });
 
-scene("the only public manager moves to another port, and those behind NATs follow", async (s, cluster) => {
+scene("managers behind NAT reconnect when the only public manager changes its port", async (s, cluster) => {
   const first = await s.add();
   for (const number of [1, 2]) await s.add(() => natAt(number), { role: "manager" });
   const moveTo = (wireguardPort: number) =>
@@ -217,7 +211,7 @@ scene("the only public manager moves to another port, and those behind NATs foll
     assert.deepEqual([node.hasQuorum, node.wireguard.statusOf(idOf(first))?.heardFrom?.port], [true, 5000]);
 });
 
-scene("without a quorum, a worker moves to another port, and a relay does not", async (s, cluster) => {
+scene("without quorum, a worker can change its WireGuard port but a relay cannot", async (s, cluster) => {
   const [first, second, worker] = [
     await s.add(),
     await s.add(() => natAt(1), { role: "manager" }),
@@ -233,7 +227,7 @@ scene("without a quorum, a worker moves to another port, and a relay does not", 
   assert.equal(worker.node.wireguard.desired()?.port, 4000);
 });
 
-scene("each node has the guard and the smaller MTU, and only a relay forwards", async (s) => {
+scene("every node gets the tunnel firewall and reduced MTU, and only relays forward", async (s) => {
   const hosts = [await s.add(), await s.add()];
   for (const [index, host] of hosts.entries()) {
     const objects = host.kernel.all().map(({ object }) => object);
@@ -251,7 +245,7 @@ scene("each node has the guard and the smaller MTU, and only a relay forwards", 
   }
 });
 
-scene("the guard follows the host's bridges to its LANs", async (s) => {
+scene("the tunnel firewall tracks the host's uplink bridges", async (s) => {
   const host = await s.add();
   for (const uplinks of [["vmbr0"], []]) {
     host.facts.uplinks = uplinks;
@@ -261,7 +255,7 @@ scene("the guard follows the host's bridges to its LANs", async (s) => {
 });
 
 scene(
-  "a relay's forged probes do not end a direct way while the peer's kernel answers",
+  "forged relay probes cannot displace a direct path while the peer's kernel responds",
   async (s, cluster) => {
     const [, two, three] = [await s.add(), await s.add(), await s.add()];
     const { ways } = three.node.wireguard.all.get(idOf(two)) ?? assert.fail();
@@ -272,7 +266,7 @@ scene(
   },
 );
 
-scene("a node that speaks from another address outside the tunnel is noticed", async (s, cluster) => {
+scene("detects a node that connects from a new public address", async (s, cluster) => {
   const nat = natAt(1);
   const [manager, worker] = [await s.add(), await s.add(() => nat)];
   nat.address = natAt(2).address;
@@ -282,7 +276,7 @@ scene("a node that speaks from another address outside the tunnel is noticed", a
   assert.notEqual(twoAddressesOf(manager.node.manager.store, idOf(worker)), undefined);
 });
 
-scene("the doctor names a LAN that comes to overlap the tunnel's subnet", async (s, cluster) => {
+scene("doctor reports a new LAN that overlaps the tunnel subnet", async (s, cluster) => {
   const host = await s.add();
   for (const subnet of ["198.19.0.0/16", "198.19.5.0/24"].map(parsePrefix))
     host.facts.subnets = [...host.facts.subnets, { subnet, link: "eth1", joined: true }];
@@ -294,7 +288,7 @@ scene("the doctor names a LAN that comes to overlap the tunnel's subnet", async 
   assert.deepEqual(found, ["198.19.5.0/24"]);
 });
 
-scene("a node names its address of the other family too, if other machines can use it", async (s) => {
+scene("a node also advertises its IPv6 address, unless it is link-local", async (s) => {
   const host = await s.add();
   const link = {
     name: "eth0",
@@ -314,7 +308,7 @@ scene("a node names its address of the other family too, if other machines can u
   assert.deepEqual(await namedWith("fe80::1"), [host.address]);
 });
 
-scene("a relay whose port is taken says so, and moves also without a quorum", async (s, cluster) => {
+scene("a relay reports a port conflict and can then change ports without quorum", async (s, cluster) => {
   const [first, second] = [await s.add(), await s.add(undefined, { role: "manager" })];
   await second.kill();
   const { controller, facts, node } = first;
@@ -324,12 +318,12 @@ scene("a relay whose port is taken says so, and moves also without a quorum", as
       ? Promise.reject(new KernelError({ errno: constants.errno.EADDRINUSE, call: "bind", object: "" }))
       : planHost(part);
   facts.udpPorts.set(51820, ["the program vpn"]);
-  facts.uplinks = ["vmbr0"]; // any change makes the node plan its link again
+  facts.uplinks = ["vmbr0"]; // any change triggers a replan of the link
   await s.pass(15);
   assert.match(first.failingJobs().join(), /in use by the program vpn: .* --wireguard-port PORT/);
   await cluster.during(node.join({ manager: { host: first.address, port: 2377 }, wireguardPort: 4000 }));
   assert.doesNotMatch(first.failingJobs().join(), /vpn/);
   facts.udpPorts.clear();
   await cluster.during(node.join({ manager: { host: first.address, port: 2377 }, wireguardPort: 51820 }));
-  assert.equal(node.wireguard.desired()?.port, 51820, "it may always return to the recorded port");
+  assert.equal(node.wireguard.desired()?.port, 51820, "reverting to the recorded port is always allowed");
 });

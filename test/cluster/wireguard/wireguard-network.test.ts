@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { probePort } from "../../../src/drivers/index.ts";
 import { withNetns } from "../../netns-fixture.ts";
 
-/** Node binds a socket in a later turn. So only a process of its own keeps it in the test's namespace. */
+/** Runs in a child process: Node binds asynchronously, which would escape the test's namespace. */
 const program = `
   import { createSocket } from "node:dgram";
   import { wireguardNetwork } from "${import.meta.resolve("../../../src/cluster/wireguard/wireguard-network.js")}";
@@ -17,7 +17,7 @@ const program = `
   createSocket("udp4").send(Uint8Array.of(1), ${probePort}, "127.0.0.1", () => sender.send("127.0.0.1", Uint8Array.of(2)));
 `;
 
-test("only a sender with a port of root's is heard", () =>
+test("accepts probes only from a privileged source port", () =>
   withNetns(["host"], ({ host }) => {
     assert.ok(probePort < 1024);
     host.exec("ip", "link", "set", "lo", "up");

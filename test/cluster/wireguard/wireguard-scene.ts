@@ -1,4 +1,4 @@
-// Clusters with WireGuard in memory. anywhere.full.test.ts has real kernels and real NATs.
+// In-memory WireGuard clusters. See `anywhere.full.test.ts` for real kernels and NATs.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,11 +10,11 @@ import { identityOf } from "../../../src/kernel/index.ts";
 import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
 import type { MemoryNat } from "./memory-wireguard.ts";
 
-/** A cluster with WireGuard, whose first manager is public. */
+/** A WireGuard cluster whose first manager has a public address. */
 export class Scene {
   readonly cluster = new MemoryCluster("wireguard", []);
 
-  /** `nat` returns the router before the new host. */
+  /** Adds a host, optionally behind the NAT that `nat` returns. */
   async add(
     nat?: (host: MemoryHost) => MemoryNat,
     { role = "worker", ...options }: HostAddresses & { role?: Role } = {},
@@ -41,19 +41,19 @@ export class Scene {
     return host;
   }
 
-  /** Whether packets pass between the own addresses of two nodes, in both directions. */
+  /** Whether two nodes can reach each other's tunnel addresses. */
   connects(one: MemoryHost, other: MemoryHost): boolean {
     return !this.cluster.isCut(this.#addressOf(one), this.#addressOf(other));
   }
 
-  /** Lets time pass until two nodes are connected. Returns how long that has taken, in s. */
+  /** Advances time until two nodes are connected (at most 60 s) and returns the elapsed seconds. */
   async secondsUntilConnected(one: MemoryHost, other: MemoryHost): Promise<number> {
     let seconds = 0;
     for (; seconds < 60 && !this.connects(one, other); seconds++) await this.cluster.time.run(1000);
     return seconds;
   }
 
-  /** Lets time pass. A stream in memory would outlive its way, so this ends such streams now and then. */
+  /** Advances time, periodically closing simulated streams that would outlive their broken path. */
   async pass(seconds: number): Promise<void> {
     for (let passed = 0; passed < seconds; passed += 5) {
       await this.cluster.time.run(5000);
@@ -72,7 +72,7 @@ export class Scene {
   }
 }
 
-/** Declares a test with a new {@link Scene}. */
+/** Defines a test that runs with a fresh {@link Scene}. */
 export function scene(name: string, work: (scene: Scene, cluster: MemoryCluster) => Promise<void>): void {
   test(name, async () => {
     const one = new Scene();
@@ -82,10 +82,10 @@ export function scene(name: string, work: (scene: Scene, cluster: MemoryCluster)
 }
 
 export const idOf = (host: MemoryHost) => host.node.records.joined.node;
-/** Returns how a host reaches each other node, by their names. */
+/** Returns a host's path to each peer, keyed by hostname. */
 export const waysOf = (host: MemoryHost) =>
   Object.fromEntries(host.node.wireguard.statuses().map((status) => [status.node.hostname, wayText(status)]));
-/** Returns the identities of the objects of WireGuard in a host's kernel. */
+/** Returns the identities of a host's WireGuard kernel objects. */
 export const ofWireguard = (host: MemoryHost) =>
   host.kernel
     .all()

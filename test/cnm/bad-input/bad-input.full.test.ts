@@ -30,35 +30,32 @@ for (const [what, list] of Object.entries({
   endpoints: refusedEndpoints,
   sandboxes: refusedSandboxes,
 })) {
-  onBoth(
-    `invalid requests about ${what} are refused with a clear message, and change neither host nor store`,
-    async (world) => {
-      await setUp(world);
+  onBoth(`rejects invalid requests for ${what} with a clear error and no side effects`, async (world) => {
+    await setUp(world);
+    await world.settle();
+    const before = await tablesOf(world);
+    for (const [name, attempt, code, words] of list) {
+      await assert.rejects(
+        async () => attempt(world.controller),
+        (error) => {
+          assert.ok(isWeftError(error), `${name}: ${error}`);
+          assert.equal(error.code, code, `${name}: ${error.message}`);
+          assert.match(error.message, words, name);
+          return true;
+        },
+        name,
+      );
       await world.settle();
-      const before = await tablesOf(world);
-      for (const [name, attempt, code, words] of list) {
-        await assert.rejects(
-          async () => attempt(world.controller),
-          (error) => {
-            assert.ok(isWeftError(error), `${name}: ${error}`);
-            assert.equal(error.code, code, `${name}: ${error.message}`);
-            assert.match(error.message, words, name);
-            return true;
-          },
-          name,
-        );
-        await world.settle();
-        assert.deepEqual(await tablesOf(world), before, name);
-      }
-      assert.deepEqual(world.events, []);
-      // Names and subnets of refused requests are free again.
-      await world.controller.createNetwork("bridge", "n", subnets({ subnet: "10.201.0.0/24" }));
-      await world.controller.createSandbox("c", { endpoints: [{ network: world.controller.network("n") }] });
-    },
-  );
+      assert.deepEqual(await tablesOf(world), before, name);
+    }
+    assert.deepEqual(world.events, []);
+    // Rejected requests must not leave names or subnets reserved.
+    await world.controller.createNetwork("bridge", "n", subnets({ subnet: "10.201.0.0/24" }));
+    await world.controller.createSandbox("c", { endpoints: [{ network: world.controller.network("n") }] });
+  });
 }
 
-onBoth("a closed controller refuses every call", async (world) => {
+onBoth("a closed controller rejects every call", async (world) => {
   await setUp(world);
   const { controller } = world;
   const network = controller.network("there");

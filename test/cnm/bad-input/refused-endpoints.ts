@@ -4,7 +4,6 @@ import { longName, type Refused } from "./refused.ts";
 const there = (controller: Controller) => controller.network("there");
 const box = (controller: Controller) => controller.sandbox("c1");
 
-/** Invalid requests about endpoints. */
 export const refusedEndpoints: readonly Refused[] = [
   [
     "an endpoint without a name",
@@ -12,15 +11,15 @@ export const refusedEndpoints: readonly Refused[] = [
     "INVALID_NAME",
     /^invalid endpoint name: name is empty$/,
   ],
-  ["an endpoint of 300 bytes", (c) => there(c).createEndpoint(longName), "INVALID_NAME", /of 300 characters/],
+  ["a 300-byte name", (c) => there(c).createEndpoint(longName), "INVALID_NAME", /of 300 characters/],
   [
-    "an odd alias",
+    "an alias with a space",
     (c) => there(c).createEndpoint("e", { aliases: ["a b"] }),
     "INVALID_NAME",
     /^invalid alias name "a b"/,
   ],
   [
-    "a second endpoint of one name",
+    "a duplicate endpoint name",
     (c) => there(c).createEndpoint("e1"),
     "ENDPOINT_EXISTS",
     /^endpoint with name e1 already exists in network there$/,
@@ -38,13 +37,13 @@ export const refusedEndpoints: readonly Refused[] = [
     /^Address already in use: 10\.200\.0\.1 is the network's gateway$/,
   ],
   [
-    "an address of another network",
+    "an address outside the subnet",
     (c) => there(c).createEndpoint("e", { ipv4Address: "10.99.0.1" }),
     "INVALID_IPAM_CONFIG",
     /^invalid address 10\.99\.0\.1: It does not belong to any of this network's subnets$/,
   ],
   [
-    "an address that is none",
+    "a malformed address",
     (c) => there(c).createEndpoint("e", { ipv4Address: "10.200.0.300" }),
     "INVALID_ADDRESS",
     /"10\.200\.0\.300"/,
@@ -70,7 +69,7 @@ export const refusedEndpoints: readonly Refused[] = [
     ],
   ),
   [
-    "an interface's name that is taken in the sandbox",
+    "an ifname option that is already in use",
     (c) => box(c).connect(c.network("other"), { options: { [endpointOption.ifname]: "eth0" } }),
     "INTERFACE_NAME_IN_USE",
     /^interface name eth0 is taken in sandbox c1$/,
@@ -127,7 +126,7 @@ export const refusedEndpoints: readonly Refused[] = [
     /multicast/,
   ],
   [
-    "an endpoint of a full pool",
+    "an exhausted address pool",
     (c) => c.network("full").createEndpoint("e"),
     "NO_AVAILABLE_ADDRESSES",
     /^no available IPv4 addresses on this network's address pools: full \([0-9a-f]{64}\)$/,
@@ -157,7 +156,7 @@ export const refusedEndpoints: readonly Refused[] = [
     /^interface name eth0 is taken in sandbox c1$/,
   ],
   [
-    "the name of the loopback",
+    "the loopback interface name",
     (c) => box(c).connect(c.network("other"), { interfaceName: "lo" }),
     "INTERFACE_NAME_IN_USE",
     /name lo is/,
@@ -171,13 +170,13 @@ export const refusedEndpoints: readonly Refused[] = [
     ],
   ),
   [
-    "a priority that is none",
+    "a NaN priority",
     (c) => box(c).connect(c.network("other"), { priority: Number.NaN }),
     "INVALID_OPTION",
     /priority NaN/,
   ],
   [
-    "joining a sandbox that is not there",
+    "joining a nonexistent sandbox",
     (c) =>
       there(c)
         .endpoint("e2")
@@ -192,13 +191,13 @@ export const refusedEndpoints: readonly Refused[] = [
     /is not connected to a sandbox$/,
   ],
   [
-    "deleting what is joined",
+    "deleting a joined endpoint",
     (c) => there(c).endpoint("e1").delete(),
     "ENDPOINT_JOINED",
     /has active containers \(c1\)$/,
   ],
   [
-    "an endpoint that is not there",
+    "a nonexistent endpoint",
     async (c) => there(c).endpoint("e7"),
     "ENDPOINT_NOT_FOUND",
     /^endpoint e7 not found in network there$/,

@@ -9,7 +9,6 @@ const refusedNames: readonly Refused[] = ["", " ", "-a", "a/b", "a b", "é", "a\
   ],
 );
 
-/** Invalid requests about networks. */
 export const refusedNetworks: readonly Refused[] = [
   ...refusedNames,
   [
@@ -18,12 +17,7 @@ export const refusedNetworks: readonly Refused[] = [
     "INVALID_NAME",
     /^invalid network name of 300 characters: .* 128$/,
   ],
-  [
-    "a second network of one name",
-    bridge("there"),
-    "NETWORK_EXISTS",
-    /^network with name there already exists$/,
-  ],
+  ["a duplicate network name", bridge("there"), "NETWORK_EXISTS", /^network with name there already exists$/],
   [
     "an unknown driver",
     (controller) => controller.createNetwork("overlap", "n"),
@@ -49,7 +43,7 @@ export const refusedNetworks: readonly Refused[] = [
     /^unknown option "a" for driver host: it has none$/,
   ],
   [
-    "a boolean that is none",
+    "a malformed boolean",
     bridge("n", options("com.docker.network.bridge.enable_icc", "maybe")),
     "INVALID_OPTION",
     /enable_icc value: "maybe" should be true or false/,
@@ -84,7 +78,7 @@ export const refusedNetworks: readonly Refused[] = [
   ],
   ["neither family", bridge("n", { ipv4: false }), "INVALID_OPTION", /^IPv4 or IPv6 must be enabled$/],
   [
-    "a subnet that is none",
+    "a malformed subnet",
     bridge("n", subnets({ subnet: "10.0.0" })),
     "INVALID_IPAM_CONFIG",
     /invalid subnet 10\.0\.0/,
@@ -97,13 +91,13 @@ export const refusedNetworks: readonly Refused[] = [
   ],
   ["a taken subnet", bridge("n", subnets({ subnet: "10.200.0.0/29" })), "POOL_OVERLAP", /overlaps/i],
   [
-    "a subnet around a taken one",
+    "a supernet of a subnet in use",
     bridge("n", subnets({ subnet: "10.200.0.0/16" })),
     "POOL_OVERLAP",
     /overlaps/i,
   ],
   [
-    "two subnets of a family",
+    "two IPv4 subnets",
     bridge("n", subnets({ subnet: "10.201.0.0/24" }, { subnet: "10.202.0.0/24" })),
     "INVALID_IPAM_CONFIG",
     /^bridge driver doesn't support multiple subnets$/,
@@ -115,13 +109,13 @@ export const refusedNetworks: readonly Refused[] = [
     /multiple overlapping subnet/,
   ],
   [
-    "a gateway outside",
+    "a gateway outside the subnet",
     bridge("n", subnets({ subnet: "10.201.0.0/24", gateway: "10.202.0.1" })),
     "INVALID_IPAM_CONFIG",
     /invalid gateway 10\.202\.0\.1: parent subnet 10\.201\.0\.0\/24 doesn't contain this address/,
   ],
   [
-    "an auxiliary address outside",
+    "an auxiliary address outside the subnet",
     bridge("n", subnets({ subnet: "10.201.0.0/24", auxAddresses: { router: "10.202.0.1" } })),
     "INVALID_IPAM_CONFIG",
     /auxiliary address router.*doesn't contain/,
@@ -136,13 +130,13 @@ export const refusedNetworks: readonly Refused[] = [
     /secondary ip address \(a:10\.201\.0\.1\): Address already in use/,
   ],
   [
-    "a range outside",
+    "an IP range outside the subnet",
     bridge("n", subnets({ subnet: "10.201.0.0/24", ipRange: "10.203.0.0/25" })),
     "INVALID_IPAM_CONFIG",
     /doesn't contain ip-range/,
   ],
   [
-    "a network that is not there",
+    "a nonexistent network",
     async (c) => c.network("nowhere"),
     "NETWORK_NOT_FOUND",
     /^network nowhere not found$/,

@@ -1,16 +1,15 @@
 import type { Refused } from "./refused.ts";
 
-/** Invalid requests about sandboxes. */
 export const refusedSandboxes: readonly Refused[] = [
   ["a sandbox without a name", (c) => c.createSandbox(""), "INVALID_NAME", /^invalid container name/],
   [
-    "a second sandbox of a container",
+    "a second sandbox for a container",
     (c) => c.createSandbox("c1"),
     "SANDBOX_EXISTS",
     /^a sandbox for container c1 already exists$/,
   ],
   [
-    "a sandbox with the id of another one",
+    "a duplicate sandbox ID",
     (c) => c.createSandbox("c", { id: c.sandbox("c1").id }),
     "SANDBOX_EXISTS",
     /^sandbox [0-9a-f]{64} already exists, for container c1$/,
@@ -34,7 +33,7 @@ export const refusedSandboxes: readonly Refused[] = [
     /^invalid domain name/,
   ],
   [
-    "a host with a blank",
+    "an extra host with a space",
     (c) => c.createSandbox("c", { extraHosts: { "a b": "10.0.0.1" } }),
     "INVALID_NAME",
     /^invalid extra host "a b"/,
@@ -73,19 +72,19 @@ export const refusedSandboxes: readonly Refused[] = [
     ],
   ),
   [
-    "a sysctl of an interface",
+    "a per-interface sysctl",
     (c) => c.createSandbox("c", { sysctls: { "net.ipv4.conf.eth0.log_martians": "1" } }),
     "INVALID_OPTION",
     /^sysctl "net\.ipv4\.conf\.eth0\.log_martians" is not allowed: set the sysctls of an interface by the option com\.docker/,
   ],
   [
-    "a sysctl of the host",
+    "a sysctl in the host namespace",
     (c) => c.createSandbox("c", { hostNetns: true, sysctls: { "net.ipv4.ip_forward": "1" } }),
     "INVALID_OPTION",
     /^sysctl "net\.ipv4\.ip_forward" not allowed in host network namespace$/,
   ],
   [
-    "a sysctl of another's namespace",
+    "a sysctl in an existing namespace",
     (c) => c.createSandbox("c", { netnsPath: "/proc/self/ns/net", sysctls: { "net.ipv4.ip_forward": "1" } }),
     "INVALID_OPTION",
     /^sysctl "net\.ipv4\.ip_forward" not allowed in an existing network namespace$/,
@@ -97,37 +96,32 @@ export const refusedSandboxes: readonly Refused[] = [
     /^invalid value of sysctl net\.ipv4\.ip_forward/,
   ],
   [
-    "a name server that is none",
+    "a nameserver that is not an IP address",
     (c) => c.createSandbox("c", { dns: ["dns.example"] }),
     "INVALID_ADDRESS",
     /"dns\.example"/,
   ],
   [
-    "a search domain with a line of its own",
+    "a search domain with a newline",
     (c) => c.createSandbox("c", { dnsSearch: ["a\nnameserver 192.0.2.66"] }),
     "INVALID_OPTION",
     /^invalid search domain "a\\nnameserver/,
   ],
   [
-    "a resolver option of two",
+    "a resolver option with a space",
     (c) => c.createSandbox("c", { dnsOptions: ["a b"] }),
     "INVALID_OPTION",
     /^invalid resolver option "a b"/,
   ],
   [
-    "two namespaces at once",
+    "both hostNetns and netnsPath",
     (c) => c.createSandbox("c", { hostNetns: true, netnsPath: "/proc/self/ns/net" }),
     "INVALID_OPTION",
     /, not both$/,
   ],
+  ["a nonexistent sandbox", async (c) => c.sandbox("c7"), "SANDBOX_NOT_FOUND", /^sandbox c7 not found$/],
   [
-    "a sandbox that is not there",
-    async (c) => c.sandbox("c7"),
-    "SANDBOX_NOT_FOUND",
-    /^sandbox c7 not found$/,
-  ],
-  [
-    "a sandbox with an endpoint that cannot be",
+    "an endpoint on an exhausted network",
     (c) =>
       c.createSandbox("c", { endpoints: [{ network: c.network("other") }, { network: c.network("full") }] }),
     "NO_AVAILABLE_ADDRESSES",

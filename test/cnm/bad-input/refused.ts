@@ -5,7 +5,7 @@ export type Refused = readonly [
   what: string,
   attempt: (controller: Controller) => Promise<unknown>,
   code: string,
-  words: RegExp,
+  message: RegExp,
 ];
 
 /** Returns network options with these subnets. */
@@ -22,7 +22,5 @@ export const bridge =
   (controller: Controller) =>
     controller.createNetwork("bridge", name, more);
 
-/** The option for the name of a bridge. */
 export const bridgeName = "com.docker.network.bridge.name";
-/** A name of 300 bytes. */
 export const longName = "x".repeat(300);

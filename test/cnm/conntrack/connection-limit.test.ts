@@ -9,7 +9,7 @@ import { type TestHost, withHost } from "../../e2e/test-host.ts";
 import { until } from "../../e2e/until.ts";
 import { sendFrom } from "../../packets/datagram.ts";
 
-/** nf_conntrack_max is host-wide, so the tests only pretend that it is this small. */
+/** The mocked value of nf_conntrack_max. The real sysctl is host-wide, so tests cannot lower it. */
 const capacity = 1500;
 
 async function setUp(t: TestContext, host: TestHost, address: string) {
@@ -83,8 +83,12 @@ for (const family of families) {
       await offenders();
       spoof(0.16);
       await offenders();
-      assert.equal(open(attacker, 5, { source: `${gateway}9` }), 0, "a repeat offender is blocked from 80%");
-      if (family === "ipv4") return; // the purge has to remove the table, and so does a restart
+      assert.equal(
+        open(attacker, 5, { source: `${gateway}9` }),
+        0,
+        "a repeat offender is blocked at 80% usage",
+      );
+      if (family === "ipv4") return; // IPv4 covers cleanup on purge, IPv6 on restart
       await host.controller.close();
       await (await host.open()).idle();
       assert.doesNotMatch(host.netns.exec("nft", "list tables"), /weft-limit/);

@@ -4,7 +4,7 @@ import { findOffenders, listSources } from "../../../src/cnm/conntrack/sources.t
 import { parseAddress } from "../../../src/core/index.ts";
 import { RecordScene } from "../policies/record-scene.ts";
 
-test("charges connections to a container, or else to a network without an uplink", () => {
+test("attributes connections to a container, falling back to its network unless that has an uplink", () => {
   const scene = new RecordScene();
   for (const name of ["app", "lan"]) scene.network(name);
   scene.facts.underlayPorts = (bridge) => (bridge === "br-lan" ? ["eth0"] : []);

@@ -5,7 +5,7 @@ import { computeAhead } from "../../../src/cnm/endpoints/connect.ts";
 import { runProgram } from "../../peers/programs.ts";
 import { withLinux } from "../world.ts";
 
-test("the value is computed once, in the next turn of the event loop, and can be read several times", async () => {
+test("computeAhead computes the value once, on the next event-loop iteration", async () => {
   let done = 0;
   const result = computeAhead(() => ++done);
   assert.equal(done, 0);
@@ -15,7 +15,7 @@ test("the value is computed once, in the next turn of the event loop, and can be
   assert.equal(result(), 1);
 });
 
-test("a value that is read before the next turn is computed immediately, and only once", async () => {
+test("computeAhead computes the value immediately if it is read early", async () => {
   let done = 0;
   const result = computeAhead(() => ++done);
   assert.equal(result(), 1);
@@ -23,7 +23,7 @@ test("a value that is read before the next turn is computed immediately, and onl
   assert.equal(done, 1);
 });
 
-test("an error is thrown when the value is read", async () => {
+test("computeAhead defers errors until the value is read", async () => {
   const refused = computeAhead(() => {
     throw new Error("refused");
   });
@@ -31,7 +31,7 @@ test("an error is thrown when the value is read", async () => {
   assert.throws(refused, /refused/);
 });
 
-test("an interface has its subnet's broadcast address", () =>
+test("sets the subnet's broadcast address on the interface", () =>
   withLinux(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app", {
       ipam: { subnets: [{ subnet: "10.66.0.0/23" }] },

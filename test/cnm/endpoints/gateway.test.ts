@@ -25,7 +25,7 @@ function attachment(shape: Shape): EndpointAttachment {
 const order = (...shapes: readonly Shape[]) =>
   inGatewayOrder(shapes.map(attachment)).map(({ network }) => network.name);
 
-test("the order is priority, then external access, then the number of gateways, then the name", () => {
+test("orders gateways by priority, external access, gateway count, then network name", () => {
   assert.deepEqual(order({ name: "b" }, { name: "a" }), ["a", "b"]);
   assert.deepEqual(order({ name: "a" }, { name: "b", priority: 1 }), ["b", "a"]);
   assert.deepEqual(order({ name: "a", priority: -1 }, { name: "b" }), ["b", "a"]);
@@ -44,7 +44,7 @@ test("each address family uses the first attachment that has a gateway for it", 
   assert.equal(gatewayFor([], 4), undefined);
 });
 
-test("an attachment with router advertisements wins over gateways of lower priority, but only for its own family", () => {
+test("router advertisements override lower-priority gateways of the same address family only", () => {
   const both: Shape = { name: "both", gateways: ["10.9.0.1", "fd00::1"] };
   const listens: Shape = { name: "listens", gateways: [], advertised: [6] };
   const wayOut = (family: Family, ...shapes: readonly Shape[]) =>
@@ -63,7 +63,7 @@ test("an attachment with router advertisements wins over gateways of lower prior
   );
 });
 
-test("the order does not depend on the order in which endpoints joined", () => {
+test("gateway order is independent of join order", () => {
   const shape = fc.record({
     priority: fc.integer({ min: -2, max: 2 }),
     internal: fc.boolean(),

@@ -15,7 +15,7 @@ const link = (netns: string, name: string, spec: LinkSpec): KernelObject => ({
   spec,
 });
 
-/** The link of an interface, as each sort of driver plans it, and what weft hands over of it. */
+/** Per driver: the link it plans for an interface, and the links expected to be handed over. */
 const drivers: Readonly<
   Record<string, readonly [(netns: string, name: string) => KernelObject, readonly string[]]>
 > = {
@@ -31,7 +31,7 @@ const drivers: Readonly<
 };
 
 for (const [driver, [linkAt, handedOver]] of Object.entries(drivers))
-  test(`a handover of a ${driver} link leaves shared links alone, and announces the interface when it is there`, () => {
+  test(`handing over a ${driver} link skips shared links and announces the interface once it is in the container`, () => {
     const planAt = (netns: string, name: string): Wanted[] => [
       { object: link(hostNetns, "br0", { type: "bridge" }) },
       { object: { kind: "up", netns: hostNetns, link: "br0" } },

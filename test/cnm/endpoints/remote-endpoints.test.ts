@@ -13,7 +13,7 @@ import { onBoth, type World, withLinux, withTwin } from "../world.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 
-/** Returns the news of an endpoint with the address 10.7.0.N on the host 192.0.2.HOST. */
+/** Builds an update for a remote endpoint at 10.7.0.`number` on host 192.0.2.`host`. */
 function told(
   network: Id,
   number: number,
@@ -35,7 +35,7 @@ function told(
   return { news: "endpoint", endpoint };
 }
 
-/** Returns where the host's tunnels lead, and the names that its sandboxes find, as `NAME: ADDRESS`. */
+/** Returns the host's VXLAN FDB entries and its DNS records (as `NAME: ADDRESS`). */
 async function known(world: World) {
   const found = await world.bare.kernel.read({ namespaces: [hostNetns], lookUp: [] });
   const tunnels = found.flatMap(({ object }) =>
@@ -49,7 +49,7 @@ async function known(world: World) {
 }
 
 onBoth(
-  "a host reaches endpoints on other hosts, and finds them by name, while it has an endpoint of the network itself",
+  "programs FDB entries and DNS names for remote endpoints only while the network has a local endpoint",
   async (world) => {
     const { controller } = world;
     const network = await controller.createNetwork("overlay", "net", {
@@ -66,7 +66,7 @@ onBoth(
     const all = { tunnels: [web, db], names: ["box: 10.7.0.9", "db: 10.7.0.6", "web: 10.7.0.5"] };
     assert.deepEqual(await known(world), all);
 
-    // Its host does not answer: the endpoint may be alive.
+    // An unresponsive host's endpoint may still be alive, so keep its FDB entry.
     const unheard = controller
       .networks()
       .flatMap((one) => controller.remotes(one.id))
@@ -77,7 +77,7 @@ onBoth(
     const again = await world.restart();
     assert.deepEqual(await known(world), { ...all, names: ["box: 10.7.0.9", "web: 10.7.0.5"] });
 
-    // An address that is in use on another host before its former endpoint's end is heard.
+    // The address is reused on another host before the old endpoint's removal arrives.
     await again.hear([told(network.id, 5, 3, "new")]);
     await again.hear([{ news: "end", id: id(5 + 16 * 2) }]);
     assert.deepEqual(await known(world), {
@@ -88,7 +88,7 @@ onBoth(
     const other = await again.createSandbox("other", { endpoints: [{ network, ipv4Address: "10.7.0.5" }] });
     assert.deepEqual(await known(world), { tunnels: [db], names: ["box: 10.7.0.9", "other: 10.7.0.5"] });
     await again.hear([told(network.id, 5, 3, "new")]);
-    assert.deepEqual((await known(world)).tunnels, [db], "the address is in use here");
+    assert.deepEqual((await known(world)).tunnels, [db], "a local endpoint owns the address");
 
     await again.sandbox(box.id).delete();
     await other.delete();
@@ -99,13 +99,13 @@ onBoth(
 );
 
 const lies: Readonly<Record<string, Partial<RemoteRecord>>> = {
-  "a tunnel address of the other family": { vtep: parseAddress("fd18::3") },
+  "a VTEP in the wrong address family": { vtep: parseAddress("fd18::3") },
   "an IPv6 address in a network without IPv6": { addresses: [parseAddress("fd07::6")] },
-  "an id that is too long for the store": { id: "f".repeat(600) as Id }, // as a hostile host would send it
+  "an ID too long for the store": { id: "f".repeat(600) as Id }, // malicious input
 };
 
 for (const [lie, fields] of Object.entries(lies))
-  test(`a remote endpoint with ${lie} hinders no join, no port of the mesh, no restart and no other endpoint`, () =>
+  test(`a remote endpoint with ${lie} does not break joins, mesh ports, restarts or other endpoints`, () =>
     withLinux(
       async (world) => {
         const { id: network } = await world.controller.createNetwork("overlay", "net", {
@@ -150,7 +150,7 @@ for (const [lie, fields] of Object.entries(lies))
       { overlay: overlayFacts() },
     ));
 
-/** Runs `work` on a host with an overlay network, which has the service `id(1)`. */
+/** Runs `work` on a host with an overlay network and a service with ID `id(1)`. */
 function withService(work: (world: World, network: Id) => Promise<void>): Promise<void> {
   const prepared = async (world: World) => {
     const { id: network } = await world.controller.createNetwork("overlay", "net", {
@@ -166,7 +166,7 @@ function withService(work: (world: World, network: Id) => Promise<void>): Promis
   return withTwin(prepared, { overlay: overlayFacts() });
 }
 
-test("the other hosts hear of a host's first endpoint only when its answers find their way back", () =>
+test("announces a host's first endpoint only after programming the return path", () =>
   withService(async ({ controller, held, twin }, network) => {
     await controller.hear([told(network, 5, 2, "asker")]);
     const hadWayBack: boolean[] = [];
@@ -174,10 +174,10 @@ test("the other hosts hear of a host's first endpoint only when its answers find
       if (type === announcementType) hadWayBack.push(twin.all().some(({ object }) => object.kind === "fdb"));
     };
     await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
-    assert.deepEqual(hadWayBack, [true, true], "the host's own address, and the endpoint");
+    assert.deepEqual(hadWayBack, [true, true], "once for the host address and once for the endpoint");
   }));
 
-test("many tasks reach many sandboxes in slices, also while the tasks and the sandboxes change", () =>
+test("applies backend updates to sandboxes in batches, even during concurrent changes", () =>
   withService(async (world, network) => {
     const { controller } = world;
     const run = (i: number) =>
@@ -188,10 +188,13 @@ test("many tasks reach many sandboxes in slices, also while the tasks and the sa
       Array.from({ length: 25 }, (_, i) =>
         told(network, from + i, 2, `task${from + i}`, { backend: { service: id(1), weight } }),
       );
-    assert.ok((await turnsDuring(() => controller.hear(tasks(100, 1)))) >= 14, "two sandboxes make a slice");
+    assert.ok(
+      (await turnsDuring(() => controller.hear(tasks(100, 1)))) >= 14,
+      "expected two sandboxes per batch",
+    );
 
     const changed = controller.hear([...tasks(100, 0), ...tasks(150, 1)]);
-    for (let turn = 0; turn < 3; turn++) await setImmediate(); // the slices have begun
+    for (let turn = 0; turn < 3; turn++) await setImmediate(); // let the batches start
     await Promise.all([
       changed,
       ...last.endpoints().map((endpoint) => endpoint.delete({ force: true })),
@@ -214,7 +217,7 @@ for (const [vips, rounds] of [
   [[parseAddress("10.7.0.200")], 2],
   [[], 0],
 ] as const)
-  test(`tasks that come in a row change a sandbox ${rounds} times, if their service has ${vips.length} VIPs`, () =>
+  test(`a burst of new tasks updates a sandbox ${rounds} times when the service has ${vips.length} VIPs`, () =>
     withService(async (world, network) => {
       const { controller } = world;
       await controller.setServices([
@@ -234,28 +237,28 @@ for (const [vips, rounds] of [
       assert.deepEqual(await controller.drift(), []);
     }));
 
-for (const change of ["comes", "leaves", "is deleted"] as const)
-  test(`a container joins a network while the sandboxes there still follow a task that ${change}, but not with its address`, () =>
+for (const change of ["starts", "leaves", "is deleted"] as const)
+  test(`while updates for a task that ${change} propagate, a container can join but cannot take its address`, () =>
     withService(async ({ controller }, network) => {
       const run = (i: number) =>
         controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
       const backend = { service: id(1), weight: 1 };
       const task = await run(0);
       const [endpoint = assert.fail()] = task.endpoints();
-      if (change !== "comes") await endpoint.setBackend(backend);
+      if (change !== "starts") await endpoint.setBackend(backend);
       for (let i = 1; i < 40; i++) await run(i);
       await controller.hear(
         Array.from({ length: 100 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend })),
       );
       const changes = {
-        comes: () => endpoint.setBackend(backend),
+        starts: () => endpoint.setBackend(backend),
         leaves: () => endpoint.leave(),
         "is deleted": () => task.delete(),
       };
       const ipv4Address = addressPart(endpoint.record().addresses[0]?.address ?? assert.fail());
       const ended: string[] = [];
       const changed = changes[change]().then(() => ended.push("task"));
-      await setImmediate(); // the change has the network's lock
+      await setImmediate(); // the change holds the network lock
       await run(40);
       ended.push("container");
       if (change === "leaves") await endpoint.delete();
@@ -271,7 +274,7 @@ for (const change of ["comes", "leaves", "is deleted"] as const)
       assert.deepEqual([ended.slice(0, 2), await controller.drift()], [["container", "task"], []]);
     }));
 
-test("the death of many tasks at once plans their service twice, not once for each task", () =>
+test("coalesces many simultaneous task failures into two service replans", () =>
   withService(async (world, network) => {
     const { controller } = world;
     await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
@@ -283,14 +286,10 @@ test("the death of many tasks at once plans their service twice, not once for ea
     await controller.hear(tasks({ silent: true }));
     await world.settle();
     changes.mock.restore();
-    assert.equal(
-      changes.mock.callCount(),
-      4,
-      "the host and the sandbox, before and after the search for flows",
-    );
+    assert.equal(changes.mock.callCount(), 4, "host and sandbox, each before and after the conntrack scan");
   }));
 
-test("a task with a dead task's address gets no connections until every deletion of stale flows has ended", () =>
+test("a task that reuses a dead task's address gets no traffic until all stale flows are flushed", () =>
   withService(async (world, network) => {
     const { controller, twin } = world;
     const vips = [parseAddress("10.7.0.200")];
@@ -321,7 +320,7 @@ test("a task with a dead task's address gets no connections until every deletion
     }
     deletions.shift()?.();
     await setImmediate();
-    await controller.hear([told(network, 6, 2, "other", { backend })]); // plans the service again
+    await controller.hear([told(network, 6, 2, "other", { backend })]); // triggers a replan
     const wasTarget = isTarget();
     effects.mock.restore();
     deletions.shift()?.();
@@ -329,7 +328,7 @@ test("a task with a dead task's address gets no connections until every deletion
     assert.deepEqual([wasTarget, isTarget()], [false, true]);
   }));
 
-test("a service gets a new plan when it takes back a port that another program had", () =>
+test("replans a service when it regains a port that another process held", () =>
   withService(async (world, network) => {
     const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
     const vips = [parseAddress("10.7.0.200")];

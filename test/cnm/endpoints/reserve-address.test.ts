@@ -9,7 +9,7 @@ const ipam = { subnets: [{ subnet: "10.66.0.0/24" }] };
 const addressOf = async (network: Network, name: string, options = {}) =>
   (await network.createEndpoint(name, options)).record().addresses[0]?.address;
 
-test("a reserved address goes only to an endpoint that names it, and is free after its release", () =>
+test("a reserved address is assigned only on explicit request, until it is released", () =>
   withTwin(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app", { ipam });
     const [taken, released] = [await network.reserveAddress(4), await network.reserveAddress(4)];
@@ -26,7 +26,7 @@ test("a reserved address goes only to an endpoint that names it, and is free aft
     assert.equal(await addressOf(network, "last"), "10.66.0.5/24");
   }));
 
-test("a reservation may outlast its network", () =>
+test("a reservation can be released after its network is deleted", () =>
   withTwin(async (world) => {
     const network = await world.controller.createNetwork("bridge", "app", { ipam });
     const reservation = await network.reserveAddress(4);
@@ -35,7 +35,7 @@ test("a reservation may outlast its network", () =>
     await reservation.release();
   }));
 
-test("weft reserves no address that another machine has, and no MAC address that the driver decides about", () =>
+test("an ipvlan reservation skips addresses in use on the LAN and has no MAC address", () =>
   withTwin(async ({ controller, hand, bare: { facts } }) => {
     assert.ok(facts instanceof FixedFacts);
     hand.addUplink("lan0");
@@ -45,7 +45,7 @@ test("weft reserves no address that another machine has, and no MAC address that
     assert.deepEqual([address, macAddress], ["10.66.0.2/24", undefined]);
   }));
 
-test("no two endpoints have one id", () =>
+test("rejects a duplicate endpoint ID", () =>
   withTwin(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");
     const { id } = await network.createEndpoint("first");

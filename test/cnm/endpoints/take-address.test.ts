@@ -12,7 +12,7 @@ import {
 import { refusal } from "../../ipam/refusal.ts";
 import { idOf, networkRecord } from "../samples.ts";
 
-/** Returns a function that takes addresses from a network with two small IPv4 subnets and an IPv6 subnet. */
+/** Returns an allocator for a network with two small IPv4 subnets and one IPv6 subnet. */
 async function setUp() {
   const driver = asIpamDriver(new BuiltinAllocator({ hostId: "host-1" }));
   const subnets = [{ subnet: "10.0.0.0/30" }, { subnet: "10.0.1.0/30" }, { subnet: "fd00::/64" }];
@@ -29,7 +29,7 @@ async function setUp() {
     takeAddress(context, network, family, { named, avoidedAddresses });
 }
 
-test("an address comes from the first pool with a free one, until all pools are full", async () => {
+test("allocates from each pool in order until all are exhausted", async () => {
   const take = await setUp();
   assert.deepEqual(await take(4), { poolId: "LocalDefault/10.0.0.0/30", address: "10.0.0.2/30" });
   assert.deepEqual(await take(4), { poolId: "LocalDefault/10.0.1.0/30", address: "10.0.1.2/30" });
@@ -43,17 +43,17 @@ test("an address comes from the first pool with a free one, until all pools are 
   assert.equal((await take(6))?.address, "fd00::2/64");
 });
 
-test("avoided addresses are taken last", async () => {
+test("allocates avoided addresses only as a last resort", async () => {
   const take = await setUp();
   const avoided = ["10.0.0.2", "fd00::2", "fd00::4"].map(parseAddress);
   const taken: unknown[] = [];
   for (const family of [4, 4, 6, 6, 6] as const)
     taken.push((await take(family, undefined, avoided))?.address);
   assert.deepEqual(taken, ["10.0.1.2/30", "10.0.0.2/30", "fd00::3/64", "fd00::5/64", "fd00::6/64"]);
-  assert.equal((await take(6))?.address, "fd00::2/64", "it stayed free");
+  assert.equal((await take(6))?.address, "fd00::2/64", "the skipped address is still free");
 });
 
-test("a named address comes from the pool that contains it", async () => {
+test("allocates a requested address from the pool that contains it", async () => {
   const take = await setUp();
   const named = parseAddress("10.0.1.2");
   assert.deepEqual(await take(4, named), { poolId: "LocalDefault/10.0.1.0/30", address: "10.0.1.2/30" });
@@ -61,7 +61,7 @@ test("a named address comes from the pool that contains it", async () => {
 });
 
 for (const text of ["10.0.2.1", "fd00::5"]) {
-  test(`${text} is refused, because no IPv4 pool of the network contains it`, async () => {
+  test(`rejects ${text}, which is outside the network's IPv4 pools`, async () => {
     const take = await setUp();
     await assert.rejects(
       take(4, parseAddress(text)),

@@ -5,7 +5,7 @@ import type { FakePluginDriver, Verb } from "../../drivers/fake-plugin-driver.ts
 import { eachFault, inMemory, onLinux, restart, round } from "../recovery/cut-off.ts";
 import type { World } from "../world.ts";
 
-/** Creates two networks of a plugin driver and a sandbox on the first, or with `both` on both. */
+/** Creates two plugin networks and a sandbox attached to the first, or to both if `both` is set. */
 function setUp(both: boolean) {
   return async ({ controller }: World): Promise<void> => {
     const first = await controller.createNetwork("plugin", "first");
@@ -26,23 +26,23 @@ interface Action {
 }
 
 const actions: Readonly<Record<string, Action>> = {
-  "moves to an endpoint that joins": {
+  "moves to a new endpoint": {
     verbs: ["revokeExternalConnectivity", "programExternalConnectivity"],
     both: false,
     run: async ({ controller }) =>
       controller.sandbox("c1").connect(controller.network("second"), { name: "e2", priority: 1 }),
   },
-  "moves when its endpoint leaves": {
+  "moves off a leaving endpoint": {
     verbs: ["revokeExternalConnectivity", "programExternalConnectivity"],
     both: true,
     run: async ({ controller }) => controller.network("second").endpoint("e2").leave(),
   },
-  "stays when another endpoint leaves": {
+  "is unaffected by a leave": {
     verbs: [],
     both: true,
     run: async ({ controller }) => controller.network("first").endpoint("e1").leave(),
   },
-  "ends with its sandbox": {
+  "is removed with its sandbox": {
     both: true,
     verbs: ["revokeExternalConnectivity"],
     run: async ({ controller }) => controller.sandbox("c1").delete(),
@@ -56,7 +56,7 @@ const expectedErrors: readonly ErrorCode[] = [
   "ENDPOINT_JOINED",
 ];
 
-/** Runs the operation until the plugin hangs, and then restarts the controller. */
+/** Runs the action until the plugin hangs, then kills and restarts the controller. */
 async function dieAt(
   world: World,
   plugin: FakePluginDriver,
@@ -67,13 +67,13 @@ async function dieAt(
   const hung = new Promise<void>((resolve) => {
     plugin.onHang = resolve;
   });
-  await Promise.race([hung, action(world).then(() => assert.fail("the plugin had no occasion"))]);
+  await Promise.race([hung, action(world).then(() => assert.fail("the action never made the hanging call"))]);
   await world.kill();
   await world.settle();
   assert.deepEqual(world.events, []);
 }
 
-test("a sandbox whose gateway is still being restored can be refused an address", {
+test("rejects an in-use address without hanging while the sandbox's gateway is being restored", {
   timeout: 20_000,
 }, async () => {
   const prepare = async (world: World) => {
@@ -100,7 +100,7 @@ test("a sandbox whose gateway is still being restored can be refused an address"
 
 for (const [what, { both, verbs, run: action }] of Object.entries(actions)) {
   for (const verb of verbs) {
-    test(`the plugin knows that the default gateway ${what}, after a crash during ${verb} (in memory)`, async () => {
+    test(`plugin state recovers from a crash during ${verb} when the default gateway ${what} (in memory)`, async () => {
       const place = { inWorld: inMemory, part: "kernel", setUp: setUp(both) } as const;
       const { found: expected } = await round(place, action);
       const { found } = await round(place, (world, _fault, plugin) => dieAt(world, plugin, verb, action));
@@ -109,13 +109,13 @@ for (const [what, { both, verbs, run: action }] of Object.entries(actions)) {
   }
   for (const kind of ["crash before", "crash after"] as const) {
     for (const part of ["kernel", "store"] as const) {
-      test(`the plugin knows that the default gateway ${what}, after a ${kind} any operation of the ${part} (in memory)`, async () => {
+      test(`plugin state recovers from a ${kind} any ${part} operation when the default gateway ${what} (in memory)`, async () => {
         const one = { inWorld: inMemory, part, setUp: setUp(both), action, expectedErrors };
         assert.ok((await eachFault(one, kind, restart)) > 0);
       });
     }
   }
-  test(`the plugin knows that the default gateway ${what}, after a crash after any transaction (Linux)`, async () => {
+  test(`plugin state recovers from a crash after any transaction when the default gateway ${what} (Linux)`, async () => {
     const one = { inWorld: onLinux, part: "store", setUp: setUp(both), action, expectedErrors } as const;
     assert.ok((await eachFault(one, "crash after", restart)) > 0);
   });

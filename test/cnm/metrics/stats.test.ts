@@ -6,7 +6,7 @@ import { withNetns } from "../../netns-fixture.ts";
 import { temporaryFolder } from "../../store/temporary-folder.ts";
 import { onBoth } from "../world.ts";
 
-test("durations are counted in the first bucket that they fit into", () => {
+test("counts each duration in the first bucket that fits", () => {
   const counter = new DurationCounter();
   for (const ms of [0, 1, 1.5, 2.5, 10_000, 10_001]) counter.add(ms, ms > 10_000);
   const { count, failures, totalMs, classes } = counter.figures;
@@ -15,7 +15,7 @@ test("durations are counted in the first bucket that they fit into", () => {
   assert.deepEqual([classes[0], classes[1], classes.at(-2), classes.at(-1)], [2, 2, 1, 1]);
 });
 
-onBoth("stats() reports the operations, their failures, and the number of objects", async (world) => {
+onBoth("stats() reports operation, failure and object counts", async (world) => {
   const { controller } = world;
   const network = await controller.createNetwork("bridge", "net");
   await assert.rejects(controller.createNetwork("bridge", "net"));
@@ -50,7 +50,7 @@ onBoth("stats() reports the operations, their failures, and the number of object
   await world.open();
 });
 
-test("a real controller reports the figures of its threads until it is closed", async (t) => {
+test("a real controller reports DNS and proxy thread stats until it is closed", async (t) => {
   await withNetns(1, async ([host]) => {
     const controller = await Controller.open({ root: `${temporaryFolder(t)}/root`, hostNetns: host.path });
     try {

@@ -25,7 +25,7 @@ async function processChanges(world: World): Promise<void> {
   await world.settle();
 }
 
-test("a change of the host's resolv.conf updates the sandboxes' files and upstream servers", () =>
+test("propagates host resolv.conf changes to sandbox files and upstream servers", () =>
   withTwin(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1");
     await world.controller.createSandbox("c1", { endpoints: [{ network }] });
@@ -36,7 +36,7 @@ test("a change of the host's resolv.conf updates the sandboxes' files and upstre
     assert.equal(world.controller.sandbox("c1").info().hostResolvConf.includes("198.51.100.1"), true);
   }));
 
-test("a change while weft was not running is applied at the next start", () =>
+test("applies resolv.conf changes made while weft was stopped", () =>
   withTwin(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1");
     await world.controller.createSandbox("c1", { endpoints: [{ network }] });
@@ -47,7 +47,7 @@ test("a change while weft was not running is applied at the next start", () =>
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
-test("a sandbox with its own name servers keeps them", () =>
+test("a sandbox with custom nameservers ignores host changes", () =>
   withTwin(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1");
     await world.controller.createSandbox("c1", { dns: ["203.0.113.5"], endpoints: [{ network }] });
@@ -57,7 +57,7 @@ test("a sandbox with its own name servers keeps them", () =>
     assert.equal(upstreams(world), before);
   }));
 
-test("only a sandbox in the host's namespace keeps the stub of systemd-resolved", () =>
+test("only host-network sandboxes use the systemd-resolved stub", () =>
   withTwin(async (world) => {
     const facts = factsOf(world);
     facts.stubResolvConfText = "nameserver 127.0.0.53\n";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { stacksOf } from "../../../src/cnm/names/resolver.ts";
 import { stackLabel } from "../../../src/core/index.ts";
 
-test("a sandbox belongs first to the stack that both its name and a network name, then by its name, then by its networks", () => {
+test("ranks a sandbox's stacks: name and network matches first, then name only, then network only", () => {
   for (const [name, ofNetworks, expected] of [
     ["shop_eu_api.1.x", ["shop"], ["shop", "shop_eu"]],
     ["shop_eu_api.1.x", ["shop_eu"], ["shop_eu", "shop"]],

@@ -14,7 +14,7 @@ const table: readonly (readonly [routes: readonly string[], subnet: string])[] =
   [["172.16.0.0/13", "172.24.0.0/13", "192.168.0.0/17", "192.168.128.0/17"], "172.17.0.0/16"],
 ];
 
-test("a new network avoids the host's routes, and takes a part of the broadest one only if nothing else is free", () =>
+test("automatic subnets avoid host routes, overlapping the broadest only as a last resort", () =>
   withTwin(async ({ controller, bare: { facts } }) => {
     assert.ok(facts instanceof TwinFacts);
     for (const [routes, subnet] of table) {
@@ -36,14 +36,14 @@ for (const [options, subnet] of [
   [{ extraHosts: { db: "::ffff:172.17.9.9" } }, "172.18.0.0/16"],
   [{ dns: ["127.0.0.1", "192.0.2.53"] }, "172.17.0.0/16"],
 ] as const)
-  test(`a new network hides no machine of a sandbox with ${JSON.stringify(options)}`, () =>
+  test(`automatic subnets avoid addresses used by a sandbox with ${JSON.stringify(options)}`, () =>
     withTwin(async ({ controller }) => {
       await controller.createSandbox("box", options);
       const network = await controller.createNetwork("bridge", "n1");
       assert.equal(network.info().pools[0]?.pool, subnet);
     }));
 
-test("a new network never covers a whole route", () =>
+test("an automatic subnet never shadows an entire host route", () =>
   withTwin(
     async ({ controller, bare: { facts } }) => {
       assert.ok(facts instanceof TwinFacts);

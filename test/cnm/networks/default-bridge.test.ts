@@ -15,7 +15,7 @@ test("default values do not count as changed settings", () => {
   ]);
 });
 
-test("the settings are converted to network options", () => {
+test("converts default bridge settings to network options", () => {
   assert.deepEqual(
     defaultBridgeOptions({
       bip: "10.5.0.9/24",
@@ -44,35 +44,32 @@ test("the settings are converted to network options", () => {
   );
 });
 
-onBoth(
-  "existing networks with predefined names become predefined, unless they have another driver",
-  async (world) => {
-    const { controller } = world;
-    await controller.createNetwork("host", "host");
-    await controller.createNetwork("bridge", "none");
-    await controller.createNetwork("bridge", "bridge");
-    await controller.network("bridge").createEndpoint("e");
-    await assert.rejects(controller.ensurePredefined({ bridge: {} }), {
-      code: "NETWORK_EXISTS",
-      message: /^network none already exists with driver bridge/,
-    });
-    await controller.network("none").delete();
-    await assert.rejects(controller.ensurePredefined({ bridge: {} }), {
-      code: "NETWORK_HAS_ENDPOINTS",
-      message: /it is used by e;/,
-    });
-    await controller.network("bridge").endpoint("e").delete();
-    await controller.ensurePredefined({ bridge: {} });
-    await world.kill();
-    const { options, settings } = world.controller.network("default").info();
-    assert.equal(options["com.docker.network.bridge.name"], "weft0");
-    assert.deepEqual(settings, {});
-    await assert.rejects(world.controller.network("host").delete(), { code: "NETWORK_PREDEFINED" });
-    assert.deepEqual(await world.controller.drift(), []);
-  },
-);
+onBoth("adopts existing networks with predefined names, unless the driver differs", async (world) => {
+  const { controller } = world;
+  await controller.createNetwork("host", "host");
+  await controller.createNetwork("bridge", "none");
+  await controller.createNetwork("bridge", "bridge");
+  await controller.network("bridge").createEndpoint("e");
+  await assert.rejects(controller.ensurePredefined({ bridge: {} }), {
+    code: "NETWORK_EXISTS",
+    message: /^network none already exists with driver bridge/,
+  });
+  await controller.network("none").delete();
+  await assert.rejects(controller.ensurePredefined({ bridge: {} }), {
+    code: "NETWORK_HAS_ENDPOINTS",
+    message: /it is used by e;/,
+  });
+  await controller.network("bridge").endpoint("e").delete();
+  await controller.ensurePredefined({ bridge: {} });
+  await world.kill();
+  const { options, settings } = world.controller.network("default").info();
+  assert.equal(options["com.docker.network.bridge.name"], "weft0");
+  assert.deepEqual(settings, {});
+  await assert.rejects(world.controller.network("host").delete(), { code: "NETWORK_PREDEFINED" });
+  assert.deepEqual(await world.controller.drift(), []);
+});
 
-onBoth("concurrent calls, and a call after a crash, create each predefined network once", async (world) => {
+onBoth("ensurePredefined is idempotent across concurrent calls and crashes", async (world) => {
   const two = [
     world.controller.ensurePredefined({ bridge: {} }),
     world.controller.ensurePredefined({ bridge: {} }),

@@ -4,7 +4,7 @@ import { onBoth } from "../world.ts";
 const mtu = "com.docker.network.driver.mtu";
 
 onBoth(
-  "default driver options apply to networks that do not set them, but not to configuration networks",
+  "applies default driver options unless overridden, except to config-only networks",
   async ({ controller }) => {
     const of = async (name: string, more: Parameters<typeof controller.createNetwork>[2] = {}) =>
       (await controller.createNetwork("bridge", name, more)).info().options;

@@ -6,12 +6,12 @@ import { test } from "node:test";
 import { engineFileHandler, engineFiles } from "../../../src/cnm/networks/engine-files.ts";
 import { networkRecord } from "../samples.ts";
 
-test("each engine's folder has a file for the network, and keeps the files of other networks", async () => {
+test("writes CNI and netavark config files without touching those of other drivers", async () => {
   const parent = mkdtempSync(join(tmpdir(), "weft-engine-files-"));
   try {
     const folders = { cni: join(parent, "cni"), netavark: join(parent, "networks") };
     const files = engineFiles(folders, networkRecord("app"));
-    for (const file of [...files, ...files]) await engineFileHandler.acquire(file); // a killed daemon leaves its files
+    for (const file of [...files, ...files]) await engineFileHandler.acquire(file); // twice, as after a daemon crash
     assert.deepEqual(readdirSync(folders.cni), ["weft-app.conflist"]);
     assert.deepEqual(readdirSync(folders.netavark), ["app.json"]);
     const { name, driver } = JSON.parse(readFileSync(join(folders.netavark, "app.json"), "utf8"));

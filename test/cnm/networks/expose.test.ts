@@ -27,34 +27,31 @@ async function linesWith(world: World, pattern: RegExp): Promise<readonly string
 
 const ofHost = /weft-dns|weft-exposed|of host/;
 
-onBoth(
-  "the host has its resolver from the first exposed network to the last, also after a restart",
-  async (world) => {
-    await world.controller.createNetwork("bridge", "one");
-    await world.controller.createNetwork("bridge", "two", { internal: true });
-    const before = await linesWith(world, /./);
-    for (const name of ["one", "two", "two"]) await world.controller.network(name).expose();
-    const exposed = [
-      "address weft-dns 169.254.255.77/32",
-      "held listener of host",
-      "held view of host: one two",
-    ];
-    const shown = /^(address weft-dns|held .* host|journal .*weft-dns)/;
-    assert.deepEqual(await linesWith(world, shown), exposed);
-    assert.deepEqual(await world.controller.drift(), []);
-    await world.restart();
-    assert.equal((await linesWith(world, shown)).length, exposed.length);
-    assert.deepEqual(await world.controller.drift(), []);
+onBoth("runs the host resolver while any network is exposed, even across a restart", async (world) => {
+  await world.controller.createNetwork("bridge", "one");
+  await world.controller.createNetwork("bridge", "two", { internal: true });
+  const before = await linesWith(world, /./);
+  for (const name of ["one", "two", "two"]) await world.controller.network(name).expose();
+  const exposed = [
+    "address weft-dns 169.254.255.77/32",
+    "held listener of host",
+    "held view of host: one two",
+  ];
+  const shown = /^(address weft-dns|held .* host|journal .*weft-dns)/;
+  assert.deepEqual(await linesWith(world, shown), exposed);
+  assert.deepEqual(await world.controller.drift(), []);
+  await world.restart();
+  assert.equal((await linesWith(world, shown)).length, exposed.length);
+  assert.deepEqual(await world.controller.drift(), []);
 
-    await world.controller.network("one").unexpose();
-    assert.deepEqual(await linesWith(world, /view of host/), ["held view of host: two"]);
-    await world.controller.network("two").unexpose();
-    assert.deepEqual(await linesWith(world, /./), before);
-    assert.deepEqual(world.events, []);
-  },
-);
+  await world.controller.network("one").unexpose();
+  assert.deepEqual(await linesWith(world, /view of host/), ["held view of host: two"]);
+  await world.controller.network("two").unexpose();
+  assert.deepEqual(await linesWith(world, /./), before);
+  assert.deepEqual(world.events, []);
+});
 
-test("the host's VIPs follow the tasks, and exist only while the network is exposed", () =>
+test("host VIP rules track tasks and exist only while the network is exposed", () =>
   withTwin(async (world) => {
     const { controller } = world;
     const network = await createOverlay(world);
@@ -81,7 +78,7 @@ test("the host's VIPs follow the tasks, and exist only while the network is expo
     assert.deepEqual(await linesWith(world, ofHost), []);
   }, inCluster));
 
-test("the host is on an overlay while it is exposed or has ports of a service", () =>
+test("the host stays attached to an overlay while it is exposed or has published service ports", () =>
   withTwin(async (world) => {
     const { controller } = world;
     const network = await createOverlay(world);
@@ -103,7 +100,7 @@ test("the host is on an overlay while it is exposed or has ports of a service", 
     assert.ok(!(await isOnHost()));
   }, inCluster));
 
-test("the exposure ends with its network", () =>
+test("deleting an exposed network cleans up its host state", () =>
   withTwin(async (world) => {
     const before = await linesWith(world, /^(link|nft|address|held (?!names))/);
     const network = await createOverlay(world);
@@ -113,7 +110,7 @@ test("the exposure ends with its network", () =>
     assert.deepEqual(await linesWith(world, /^(link|nft|address|held (?!names))/), before);
   }, inCluster));
 
-test("a network is refused if the host cannot reach it, or if DNS cannot carry its name", () =>
+test("rejects exposing a network that the host cannot reach or whose name is invalid in DNS", () =>
   withTwin(async (world) => {
     const { controller } = world;
     const options = { "com.docker.network.bridge.gateway_mode_ipv4": "isolated" };
@@ -148,7 +145,7 @@ test("a network is refused if the host cannot reach it, or if DNS cannot carry i
     assert.deepEqual(await linesWith(world, ofHost), []);
   }));
 
-test("nothing changes if another program has the resolver's port", () =>
+test("expose fails without side effects when the resolver port is in use", () =>
   withLinux(async (world) => {
     const network = await createOverlay(world);
     const before = await linesWith(world, /./);
@@ -162,7 +159,7 @@ test("nothing changes if another program has the resolver's port", () =>
     assert.equal((await world.restart()).network("app").info().exposed, undefined);
   }, inCluster));
 
-test("a service that could not get the resolver's port does not get it at the next start", () =>
+test("a service cannot take over the resolver port across a restart", () =>
   withLinux(async (world) => {
     const network = await createOverlay(world);
     await network.expose();
@@ -173,7 +170,7 @@ test("a service that could not get the resolver's port does not get it at the ne
     await world.controller.setServices([]);
   }, inCluster));
 
-test("the resolver gets its port when a program that had it at the start has ended", () =>
+test("the resolver binds its port once a conflicting process releases it", () =>
   withLinux(async (world) => {
     await (await world.controller.createNetwork("bridge", "app")).expose();
     let fds: readonly number[] = [];
@@ -187,7 +184,7 @@ test("the resolver gets its port when a program that had it at the start has end
     assert.deepEqual(await linesWith(world, /listener of host/), ["held listener of host"]);
   }));
 
-test("both ends of the link for systemd-resolved are up, so that it has a carrier", () =>
+test("brings up both ends of the systemd-resolved veth so that it has carrier", () =>
   withTwin(async (world) => {
     await (await world.controller.createNetwork("bridge", "app")).expose();
     const up = world.twin.all().flatMap(({ object }) => (object.kind === "up" ? object.link : []));

@@ -8,7 +8,7 @@ import { onBoth } from "../world.ts";
 const options = { [overlayOption.vni]: "70000" };
 
 onBoth(
-  "an overlay network comes to the host with its first endpoint, and finds the host as it is then",
+  "programs an overlay network lazily, using the host's state when the first endpoint joins",
   async (world) => {
     const { controller, hand } = world;
     const network = await controller.createNetwork("overlay", "net", { options });
@@ -23,7 +23,7 @@ onBoth(
     assert.equal((await endpoint.info()).macAddress, "02:42:0a:00:00:05");
     const lines = await tablesOf(world);
     assert.ok(lines.some((line) => line.startsWith("link br-net bridge, up, mtu 1450")));
-    // The administrator has made the host a router, so weft lets it forward the packets of others.
+    // The administrator enabled IP forwarding, so weft does not block unrelated forwarded traffic.
     assert.deepEqual(
       lines.filter((line) => line.startsWith("nft foreign")),
       [],
@@ -36,7 +36,7 @@ onBoth(
 );
 
 onBoth(
-  "an overlay network and a bridge network cannot have addresses of the same subnet",
+  "an overlay network and a bridge network cannot share a subnet",
   async ({ controller }) => {
     const half = (ipRange: string) => ({ ipam: { subnets: [{ subnet: "10.7.0.0/24", ipRange }] } });
     await controller.createNetwork("overlay", "net", { options, ...half("10.7.0.0/25") });

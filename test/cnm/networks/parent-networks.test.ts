@@ -10,7 +10,7 @@ import { onBoth, type World, withTwin } from "../world.ts";
 const hostObjects = (world: World, isWanted: (object: KernelObject) => boolean) =>
   world.twin.all().flatMap(({ object }) => (isWanted(object) ? [object] : []));
 
-test("when several networks ask for the same parent at once, one gets it", () =>
+test("only one of several conflicting networks gets a concurrently requested parent", () =>
   withTwin(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -27,7 +27,7 @@ test("when several networks ask for the same parent at once, one gets it", () =>
     assert.equal(controller.networks().length, 1);
   }));
 
-test("networks that are created and deleted concurrently share one VLAN link until the last is gone", () =>
+test("concurrently created networks share a VLAN link until the last one is deleted", () =>
   withTwin(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -44,7 +44,7 @@ test("networks that are created and deleted concurrently share one VLAN link unt
       await Promise.all(names.map((name) => controller.network(name).delete()));
       await world.settle();
       assert.equal(vlans().length, 1, "one network still uses it");
-      // The next round begins while this deletion is still running.
+      // The next round starts while this deletion is still in progress.
       await controller.network(last).delete();
     }
     await world.settle();
@@ -52,7 +52,7 @@ test("networks that are created and deleted concurrently share one VLAN link unt
     assert.deepEqual(world.events, []);
   }));
 
-test("a deleted VLAN link of the administrator is not created for another network while a network waits for it", () =>
+test("does not recreate a deleted, externally managed VLAN link that a network still references", () =>
   withTwin(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -65,7 +65,7 @@ test("a deleted VLAN link of the administrator is not created for another networ
         () => controller.createNetwork(driver, "n2", { options }),
         (error) => isWeftError(error, "PARENT_MISSING") && /network n1 still needs it: /.test(error.message),
       );
-    // No explicit wait: createNetwork() waits for the deletion that it needs.
+    // No settle() needed: createNetwork() waits for conflicting deletions.
     await first.delete();
     await controller.createNetwork("ipvlan", "n2", { options });
     assert.deepEqual(await controller.drift(), []);
@@ -79,7 +79,7 @@ onBoth("a parent can be used in another mode as soon as its network is deleted",
     const network = await controller.createNetwork("macvlan", "net", { options });
     const box = await controller.createSandbox("box");
     await box.connect(network);
-    // No explicit wait: createNetwork() waits for the deletion that it needs.
+    // No settle() needed: createNetwork() waits for conflicting deletions.
     await box.delete();
     await network.delete();
   }
@@ -106,7 +106,7 @@ onBoth("the only endpoint of a passthru network can be replaced without an expli
   assert.deepEqual(await controller.drift(), []);
 });
 
-test("nothing of a network remains when the kernel refuses its VLAN link", () =>
+test("rolls back a network when the kernel rejects its VLAN link", () =>
   withTwin(async (world) => {
     world.hand.addUplink("eth0");
     const before = await tablesOf(world);
@@ -149,7 +149,7 @@ onBoth("a dry run can create a network on a parent without changing the host", a
   assert.deepEqual(await tablesOf(world), before);
 });
 
-onBoth("a parent that has the host's addresses cannot be used in passthru mode", async (world) => {
+onBoth("rejects passthru mode on a parent that has IP addresses", async (world) => {
   const { controller, hand } = world;
   hand.addUplink("eth0");
   const options = { parent: "eth0", macvlan_mode: "passthru" };
@@ -166,7 +166,7 @@ onBoth("a parent that has the host's addresses cannot be used in passthru mode",
   assert.equal(shared.joined, true);
 });
 
-test("an address that another machine claims between the probe and the join is refused and released", () =>
+test("rejects and releases an address that another host claims between the probe and the join", () =>
   withTwin(async (world) => {
     const { controller, hand } = world;
     const { facts } = world.bare;
@@ -193,7 +193,7 @@ test("an address that another machine claims between the probe and the join is r
     assert.equal(facts.guards, 0);
   }));
 
-test("a slow host tries as many addresses as a fast one, within the time limit", () =>
+test("shortens conflict probes on a slow host instead of trying fewer addresses", () =>
   withTwin(async (world) => {
     const { controller, hand, clock } = world;
     hand.addUplink("eth0");

@@ -27,7 +27,7 @@ async function assertNoDrift(world: World): Promise<void> {
   assert.deepEqual(world.events, []);
 }
 
-/** Reduces a link's MTU below the minimum of IPv6 and increases it again, and checks all `places` each time. */
+/** Moves a link's MTU back and forth across 1280, checking `disable_ipv6` on `places` each time. */
 async function shrinkAndGrow(world: World, link: string, places: readonly (readonly [string, string])[]) {
   const all = () => Promise.all(places.map(([netns, name]) => disabled(world, netns, name)));
   for (const [size, expected] of [
@@ -50,11 +50,11 @@ async function shrinkAndGrow(world: World, link: string, places: readonly (reado
 
 for (const [what, driver, options, below] of [
   ["a macvlan network", "macvlan", { ...parent, [mtu]: "1000" }, 1500],
-  ["a macvlan network on such a parent", "macvlan", parent, 1000],
+  ["a macvlan network on a low-MTU parent", "macvlan", parent, 1000],
   ["a bridge network", "bridge", { [mtu]: "68" }, 1500],
-  ["a bridge network on such a parent", "bridge", { [port]: "eth0" }, 1000],
+  ["a bridge network on a low-MTU parent", "bridge", { [port]: "eth0" }, 1000],
 ] as const)
-  onBoth(`${what} without IPv6 can have an MTU below IPv6's minimum`, async (world) => {
+  onBoth(`${what} supports an MTU below 1280 without IPv6`, async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
     hand.setMtu("eth0", below);
@@ -73,7 +73,7 @@ for (const [what, driver, options, below] of [
     assert.deepEqual(world.events, []);
   });
 
-test("networks on a dummy link or a VLAN can have such an MTU too", () =>
+test("networks on a dummy or VLAN link support an MTU below 1280", () =>
   withTwin(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -98,7 +98,7 @@ onBoth(
   },
 );
 
-onBoth("a bridge network adapts in the same way, with its bridge and its sandboxes", async (world) => {
+onBoth("a bridge and its sandboxes adapt when the parent's MTU crosses 1280", async (world) => {
   const { controller, hand } = world;
   hand.addUplink("eth0");
   const options = { [port]: "eth0", [bridge]: "br0" };
@@ -111,7 +111,7 @@ onBoth("a bridge network adapts in the same way, with its bridge and its sandbox
   ]);
 });
 
-test("a VLAN link that weft created adapts in the same way", () =>
+test("a weft-created VLAN link adapts when its parent's MTU crosses 1280", () =>
   withTwin(async (world) => {
     world.hand.addUplink("eth0");
     const network = await world.controller.createNetwork("macvlan", "n1", { options: { parent: "eth0.10" } });
@@ -137,16 +137,16 @@ onBoth("an existing bridge can have any MTU on a network without IPv6", async (w
   await world.controller.network("n1").delete();
   await world.settle();
   hand.setMtu("br0", 1500);
-  assert.equal(await disabled(world, hostNetns, "br0"), "0", "the former value is restored");
+  assert.equal(await disabled(world, hostNetns, "br0"), "0", "the original value is restored");
   assert.deepEqual(world.events, []);
 });
 
-onBoth("a bridge can take over an MTU below IPv6's minimum from its ports", async (world) => {
+onBoth("a bridge can inherit an MTU below 1280 from its ports", async (world) => {
   await world.controller.createNetwork("bridge", "n1", { options: { [bridge]: "br0" } });
   await shrinkAndGrow(world, "br0", [[hostNetns, "br0"]]);
 });
 
-test("the host's uplink can get an MTU below IPv6's minimum, even if it had IPv6", () =>
+test("tolerates an IPv6-enabled uplink's MTU dropping below 1280", () =>
   withLinux(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -166,7 +166,7 @@ for (const [driver, options] of [
   ["bridge", { [port]: "eth0" }],
 ] as const)
   onBoth(
-    `joining a ${driver} network with IPv6 is refused when its parent's MTU has become too small`,
+    `rejects joining an IPv6 ${driver} network after its parent's MTU drops below 1280`,
     async (world) => {
       const { controller, hand } = world;
       hand.addUplink("eth0");
@@ -187,25 +187,22 @@ for (const [driver, options] of [
     },
   );
 
-onBoth(
-  "an existing bridge with an MTU below IPv6's minimum is refused for a network with IPv6",
-  async (world) => {
-    world.hand.addBridge("br0");
-    world.hand.setMtu("br0", 1000);
-    await assert.rejects(
-      () => world.controller.createNetwork("bridge", "n1", { ipv6: true, options: { [bridge]: "br0" } }),
-      (error) =>
-        isWeftError(error, "INVALID_OPTION") &&
-        error.message === "bridge br0 has an MTU of 1000: IPv6 needs at least 1280",
-    );
-    const isolated = { [bridge]: "br0", "com.docker.network.bridge.gateway_mode_ipv6": "isolated" };
-    const network = await world.controller.createNetwork("bridge", "n1", {
-      ipv6: true,
-      internal: true,
-      options: isolated,
-    });
-    const box = await world.controller.createSandbox("c1");
-    await box.connect(network);
-    await assertNoDrift(world);
-  },
-);
+onBoth("rejects an IPv6 network on an existing bridge with an MTU below 1280", async (world) => {
+  world.hand.addBridge("br0");
+  world.hand.setMtu("br0", 1000);
+  await assert.rejects(
+    () => world.controller.createNetwork("bridge", "n1", { ipv6: true, options: { [bridge]: "br0" } }),
+    (error) =>
+      isWeftError(error, "INVALID_OPTION") &&
+      error.message === "bridge br0 has an MTU of 1000: IPv6 needs at least 1280",
+  );
+  const isolated = { [bridge]: "br0", "com.docker.network.bridge.gateway_mode_ipv6": "isolated" };
+  const network = await world.controller.createNetwork("bridge", "n1", {
+    ipv6: true,
+    internal: true,
+    options: isolated,
+  });
+  const box = await world.controller.createSandbox("c1");
+  await box.connect(network);
+  await assertNoDrift(world);
+});

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { listGaps } from "../../../src/cnm/policies/gaps.ts";
 import { docked, RecordScene } from "./record-scene.ts";
 
-test("a parent, a second network, Docker's resolver and an outside address are gaps, but not on a network that is being deleted", () => {
+test("reports policy enforcement gaps, except on a network that is being deleted", () => {
   const scene = new RecordScene();
   scene.network("app", { options: { parent: "eth1" } });
   scene.network("open");

@@ -6,14 +6,14 @@ import { parseAddress } from "../../../src/core/index.ts";
 import { refusalSeconds } from "../../../src/policy/index.ts";
 import { binding, docked, idOf, RecordScene } from "./record-scene.ts";
 
-/** Returns the server's name or kind, its port, and the verdict. */
+/** Evaluates a connection and returns `SERVER:PORT VERDICT`. */
 function judged(scene: RecordScene, from: string, to: string, more: Partial<Attempt> = {}): string {
   const attempt = { client: parseAddress(from), server: parseAddress(to), protocol: 6, port: 80, ...more };
   const { server, port, verdict } = scene.judge().judge(attempt);
   return `${server.kind === "container" ? server.member.name : server.kind}:${port} ${verdict}`;
 }
 
-test("a selector knows a container only by its address on the policy's own network", () => {
+test("selectors match a container only by its address on the policy's network", () => {
   const scene = new RecordScene();
   for (const name of ["app", "other"]) scene.network(name);
   scene.container("db", { app: "10.1.0.2" }, docked("169.254.64.2"));
@@ -33,7 +33,7 @@ test("a selector knows a container only by its address on the policy's own netwo
   assert.deepEqual(verdicts(), ["db:80 denied", "db:80 denied", "db:80 allowed"]);
 });
 
-test("a connection to a published port of the host is judged by the container behind it", () => {
+test("evaluates traffic to a published port against the target container's policy", () => {
   const scene = new RecordScene();
   scene.network("app");
   scene.network("inner", { internal: true });
@@ -63,7 +63,7 @@ test("a connection to a published port of the host is judged by the container be
   assert.equal(judged(scene, "10.1.0.2", "10.1.0.1", { port: 1 }), "host:1 denied");
 });
 
-test("the host reaches its containers, but a forwarded packet with its address does not", () => {
+test("allows host traffic to local containers, but not forwarded packets with the host's address", () => {
   const scene = new RecordScene();
   scene.network("app");
   scene.container("db", { app: "10.1.0.2" });
@@ -79,7 +79,7 @@ test("the host reaches its containers, but a forwarded packet with its address d
   );
 });
 
-test("a lookup is judged by the sandbox's egress, and a container that has left is known as long as its refusals", () => {
+test("evaluates DNS lookups against egress rules, and remembers removed containers until their denials expire", () => {
   const scene = new RecordScene();
   const network = scene.network("app");
   const { id } = scene.container("db", { app: "10.1.0.2" });

@@ -6,7 +6,7 @@ import { parseAddress } from "../../../src/core/index.ts";
 import { refusalSeconds } from "../../../src/policy/index.ts";
 import { idOf, RecordScene } from "./record-scene.ts";
 
-test("refused names are counted within a limit and for a time, and outsiders have a limit of their own", async () => {
+test("caps and expires denied lookups, and counts overflow from external hosts separately", async () => {
   const scene = new RecordScene();
   const { context, facts } = scene;
   scene.network("app");
@@ -39,7 +39,7 @@ test("refused names are counted within a limit and for a time, and outsiders hav
   );
 });
 
-test("an address keeps each of its names once, and opens again under the new rules", async () => {
+test("deduplicates the names for an address and allows it again when the rules change", async () => {
   const scene = new RecordScene();
   const { context, effects } = scene;
   const network = scene.network("app");

@@ -7,7 +7,7 @@ import { docked, RecordScene } from "./record-scene.ts";
 
 const egress = [{ to: [{ dns: "a.org" }] }];
 
-test("the host asks only those of a container's name servers that would take its queries", () => {
+test("the host forwards only to nameservers that would accept the container's queries", () => {
   const scene = new RecordScene();
   const vips = [parseAddress("10.1.0.200")];
   scene.tables.services.set({ ...webOn(scene.network("app")), vips, open: [] });
@@ -31,7 +31,7 @@ test("the host asks only those of a container's name servers that would take its
   );
 });
 
-test("an open internal network opens no name, and Docker's --dns counts as a name server", () => {
+test("an unrestricted internal network does not enable DNS forwarding, but an allowed Docker --dns server does", () => {
   const scene = new RecordScene();
   scene.network("app");
   scene.network("inner", { internal: true });

@@ -10,7 +10,9 @@ import { type World, withTwin } from "../world.ts";
 
 const closed: Policy = { name: "closed", network: "app", select: {}, ingress: [], egress: [] };
 
-/** Runs `work` on a host in memory with the network `app`. `seen` has the identity of each object that was created or deleted. */
+/**
+ * Defines a test on an in-memory host with the network `app`. `seen` records kernel operations and effects.
+ */
 function policyTest(
   name: string,
   work: (
@@ -30,8 +32,8 @@ function policyTest(
           }
           if (key === "apply")
             for (const { op, object } of first as Parameters<Kernel["apply"]>[0])
-              seen.steps.push(`${op} ${identityOf(object)}`); // its argument
-          if (key === "run") seen.effects.push(...(first as Effect[])); // its argument
+              seen.steps.push(`${op} ${identityOf(object)}`); // per `key`
+          if (key === "run") seen.effects.push(...(first as Effect[])); // per `key`
           return Reflect.apply(target[key], target, [first, ...others]);
         },
     });
@@ -55,7 +57,7 @@ async function sceneIn(world: World) {
 }
 
 policyTest(
-  "a container's rules come before its link and go with it, and a restart changes nothing",
+  "installs a container's rules before its link, removes them after it, and keeps them on restart",
   async ({ world, set, create }, { steps }) => {
     await set(closed);
     await create("first");
@@ -82,7 +84,7 @@ policyTest(
 );
 
 policyTest(
-  "the first policy tells conntrack of the connections that both ends know",
+  "applying the first policy seeds conntrack with connections established on both ends",
   async ({ set, create, facts }, { effects }) => {
     const [a, b] = [await create("a"), await create("b")];
     const socket = (own: number, port: number, peer: number, peerPort: number, isServer: boolean) => ({
@@ -111,7 +113,7 @@ policyTest(
 );
 
 policyTest(
-  "the resolver asks for all names only if the container could ask its name server itself",
+  "the resolver forwards arbitrary names only if egress to the nameserver is allowed",
   async ({ world, set, create }) => {
     const [known, unknown] = [await create("known"), await create("unknown", { labels: "unknown" })];
     const rulesWith = async (more: Partial<Policy>, { id } = known) => {
@@ -145,7 +147,7 @@ policyTest(
 );
 
 policyTest(
-  "a name opens its outside addresses for the container that has asked, up to a limit",
+  "a DNS rule allows the resolved external addresses for the querying container, up to a limit",
   async ({ world, set, create, facts }, { effects }) => {
     facts.ownAddresses = [{ address: parseAddress("192.0.2.1") }];
     await set({ ...closed, egress: [{ to: [{ dns: "*.a.org" }] }] });
@@ -188,7 +190,7 @@ policyTest(
   },
 );
 
-policyTest("what stays open or closed against its author's wish is named", async ({ world, set, create }) => {
+policyTest("reports containers where a policy does not apply as intended", async ({ world, set, create }) => {
   await (await create("docked")).setLabels({ given: {}, ofImage: {} }, { engineNetworks: ["own"] });
   await create("waiting", { labels: "unknown" });
   await create("poser", { labels: { given: {}, ofImage: { role: "api", other: "1" } } });
@@ -213,7 +215,7 @@ policyTest("what stays open or closed against its author's wish is named", async
 });
 
 policyTest(
-  "each network has its own policies, and those that the kernel refuses change nothing",
+  "keeps each network's previous policies when the kernel rejects an update",
   async ({ world, set, create }, seen) => {
     const other = { ...closed, name: "other", network: "other" };
     await create("box");
@@ -229,7 +231,7 @@ policyTest(
 );
 
 policyTest(
-  "an audited policy guards no port, and a name's rule reaches the resolver also beside an open name server",
+  "audit mode installs no port filters, and DNS rules apply even when port 53 is allowed",
   async ({ world, set, create }) => {
     await create("box");
     await set({ ...closed, mode: "audit" });

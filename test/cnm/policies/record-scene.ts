@@ -26,15 +26,15 @@ export const bridging: DriverBridging = {
   portOf: (id) => `veth-${id}`,
 };
 
-/** The records' names are their ids. */
+/** Test records use their names as IDs. */
 export const idOf = (name: string) => name as Id; // only compared
 
-/** Returns a port of the host that leads to port 80. */
+/** Returns a binding from a host port to container port 80. */
 export function binding(hostAddress: string, hostPort: number): PortBinding {
   return { protocol: "tcp", hostAddress: parseAddress(hostAddress), hostPort, port: 80 };
 }
 
-/** Returns what Docker adds to a container that publishes ports. */
+/** Returns the sandbox fields of a Docker container attached to docker_gwbridge. */
 export function docked(address: string, ...engineBindings: PortBinding[]): Partial<SandboxRecord> {
   const gatewayPort = {
     link: "veth-gateway",
@@ -44,7 +44,10 @@ export function docked(address: string, ...engineBindings: PortBinding[]): Parti
   return { handover: true, externalIdentity: "there", gatewayPort, engineBindings };
 }
 
-/** Records without a controller, for the functions that only read them. The network number N has 10.N.0.0/24, and the host has 192.0.2.1. */
+/**
+ * Records without a controller, for testing functions that only read them. Network N uses 10.N.0.0/24, and
+ * the host is 192.0.2.1.
+ */
 export class RecordScene {
   readonly tables = new Tables();
   readonly facts = new FixedFacts();
@@ -68,7 +71,7 @@ export class RecordScene {
         change: async () => ({}),
         runEffects: async (effects: Effect[]) => this.effects.push(...effects),
       },
-    } as unknown as CnmContext; // these functions read no other part
+    } as unknown as CnmContext; // no other fields are read
   }
 
   network(name: string, more: Partial<NetworkRecord> = {}): NetworkRecord {
@@ -83,7 +86,7 @@ export class RecordScene {
     return network;
   }
 
-  /** Adds a container of this host with an address on each of some networks. */
+  /** Adds a local container. `addresses` maps network names to its addresses. */
   container(
     name: string,
     addresses: Readonly<Record<string, string>>,
@@ -116,7 +119,7 @@ export class RecordScene {
     return sandbox;
   }
 
-  /** Adds a container of another host. */
+  /** Adds a container on another host. */
   remote(name: string, network: string, address: string, more: Partial<RemoteRecord> = {}): void {
     const own = parseAddress(address);
     this.tables.remotes.set({
@@ -130,7 +133,7 @@ export class RecordScene {
     });
   }
 
-  /** Gives a network one policy, which closes all containers unless `more` says otherwise. */
+  /** Sets a network's only policy: deny all, unless overridden by `more`. */
   close(network: string, more: Partial<Policy> = {}): void {
     const { scope } = this.tables.findNetwork(network);
     const policies = [{ name: network, network, select: {}, ingress: [], egress: [], ...more }];

@@ -5,7 +5,7 @@ import { sceneOf } from "../../../src/cnm/policies/scene.ts";
 import { nodeMac, parseAddress } from "../../../src/core/index.ts";
 import { binding, bridging, docked, idOf, RecordScene } from "./record-scene.ts";
 
-/** Returns the scenes of some networks in words. They share their claims, as in one plan. */
+/** Summarizes each network's policy inputs as strings. Claims are shared, as within one plan. */
 function scenesOf({ context, tables }: RecordScene, ...names: string[]) {
   const claims = new Set<string>();
   return names.map((name) => {
@@ -30,7 +30,7 @@ function scenesOf({ context, tables }: RecordScene, ...names: string[]) {
   });
 }
 
-test("what Docker adds belongs to the container's first network with policies and a way out, and only once", () => {
+test("assigns a docker_gwbridge port only to the container's first non-internal network with policies", () => {
   const scene = new RecordScene();
   scene.network("inner", { internal: true });
   for (const name of ["bare", "first", "second"]) scene.network(name);
@@ -50,7 +50,7 @@ test("what Docker adds belongs to the container's first network with policies an
   ]);
 });
 
-test("weft's published ports belong to the network of the default route, and those of the mesh to their service's", () => {
+test("assigns published ports to the default-route network, and mesh ports to the service's network", () => {
   const scene = new RecordScene();
   for (const name of ["a", "b"]) scene.close(scene.network(name).name);
   scene.container(
@@ -78,7 +78,7 @@ test("weft's published ports belong to the network of the default route, and tho
   ]);
 });
 
-test("an endpoint of another host counts with its labels, unless it is a node or has the address of one here", () => {
+test("includes remote endpoints with known labels, except node endpoints and duplicates of local addresses", () => {
   const scene = new RecordScene();
   scene.close(scene.network("app").name);
   scene.container("db", { app: "10.1.0.2" });

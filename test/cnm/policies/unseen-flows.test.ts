@@ -7,7 +7,7 @@ import { parseAddress } from "../../../src/core/index.ts";
 import { containerZone } from "../../../src/policy/index.ts";
 import { idOf, RecordScene } from "./record-scene.ts";
 
-/** The client has the port 40000, and the server 80. */
+/** The client uses port 40000 and the server port 80. */
 function socket(address: string, peer: string, isServer: boolean) {
   const [port, peerPort] = isServer ? [80, 40_000] : [40_000, 80];
   return { address: parseAddress(address), port, peer: parseAddress(peer), peerPort, isServer };
@@ -25,7 +25,7 @@ function flow(client: string, called: string, { server = called, zone = 0 } = {}
   };
 }
 
-test("on an overlay, a container's sockets tell of its connections with other hosts, through VIPs, and from the mesh", async () => {
+test("derives cross-host, VIP and routing mesh flows from an overlay container's sockets", async () => {
   const scene = new RecordScene();
   const { facts } = scene;
   const network = scene.network("app", { scope: "global" });
@@ -61,7 +61,7 @@ test("on an overlay, a container's sockets tell of its connections with other ho
     assert.equal(await found(one), expected, JSON.stringify(one));
 });
 
-test("of a network that conntrack does not see, the sockets count, and the stale flows do not", async () => {
+test("lists sockets instead of stale flows when a network bypasses conntrack", async () => {
   const scene = new RecordScene();
   const { facts, context } = scene;
   scene.network("app");
@@ -82,7 +82,7 @@ test("of a network that conntrack does not see, the sockets count, and the stale
   assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
 });
 
-test("if both ends pose as the server, conntrack gets the denied direction first", async () => {
+test("adds the denied direction to conntrack first when both ends appear to be the server", async () => {
   const scene = new RecordScene();
   const network = scene.network("app");
   scene.container("web", { app: "10.1.0.2" });

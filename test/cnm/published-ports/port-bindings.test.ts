@@ -33,7 +33,7 @@ const choices: readonly (readonly [ports: readonly string[], bindings: readonly 
 ];
 
 for (const [ports, bindings] of choices)
-  test(`${ports.join(" and ")} find their ports, and keep them on another network`, () =>
+  test(`allocates host ports for ${ports.join(" and ")} and keeps them when the gateway changes`, () =>
     withTwin(async ({ controller }) => {
       const [first, second] = [
         await controller.createNetwork("bridge", "n1"),
@@ -56,7 +56,7 @@ const chosenPorts: readonly (readonly [ports: readonly string[], differentPorts:
   [["80", "[::1]::80"], 2],
 ];
 
-test("a port gets the same host port on all of its addresses, and keeps it on another network", () =>
+test("uses the same host port on every host address and keeps it when the gateway changes", () =>
   withTwin(async ({ controller }) => {
     const first = await controller.createNetwork("bridge", "n1");
     const second = await controller.createNetwork("bridge", "n2");

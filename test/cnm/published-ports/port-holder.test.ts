@@ -26,9 +26,7 @@ function given() {
   const handler = portHandler(new HostPorts({ sockets, settings }), proxies);
   const sandbox = newId(seededRandom("ports"));
   const held = (...texts: readonly string[]) => heldPorts({ holder: sandbox, forwards: texts.map(forward) });
-  /**
-   * Returns the running proxies, such as `0.0.0.0:80/tcp 10.0.0.2:8080`, with the IPv4 target if it is a different one.
-   */
+  /** Lists running proxies as `0.0.0.0:80/tcp 10.0.0.2:8080`, plus any separate IPv4 target. */
   const served = () =>
     [...proxies.served.values()].map(({ id, target, targetPort, ipv4Target }) => {
       const four = ipv4Target === undefined ? "" : ` for IPv4 ${ipv4Target.address}:${ipv4Target.port}`;
@@ -42,7 +40,7 @@ const six = "[::]:80/tcp fd00::2:8080";
 const sixByProxy = "[::]:80/tcp 10.0.0.2:8080";
 const both = "0.0.0.0:80/tcp fd00::2:8080 for IPv4 10.0.0.2:8080";
 
-/** Published ports, in the order of their reservation, and the expected proxies. */
+/** Published ports in reservation order, and the expected proxies. */
 const rows: readonly (readonly [readonly string[], readonly string[]])[] = [
   [[four, six], [both]],
   [
@@ -58,7 +56,7 @@ const rows: readonly (readonly [readonly string[], readonly string[]])[] = [
   [["0.0.0.0:80/sctp 10.0.0.2:80", "[::]:80/sctp fd00::2:80"], []],
 ];
 
-test("a port of both families has one proxy, which uses the right target for each family", async () => {
+test("serves a dual-stack port with one proxy that picks the target by address family", async () => {
   for (const [forwards, expected] of rows) {
     const { handler, held, served, sockets } = given();
     await handler.acquire(held(...forwards));
@@ -68,7 +66,7 @@ test("a port of both families has one proxy, which uses the right target for eac
   }
 });
 
-test("any set of ports can change to any other, and no proxy or socket is left over", async () => {
+test("switches between any two port sets without leaking a proxy or socket", async () => {
   const plans: readonly (readonly string[])[] = [
     ...rows.map(([forwards]) => forwards),
     [four],
@@ -83,7 +81,7 @@ test("any set of ports can change to any other, and no proxy or socket is left o
       await handler.change?.(held(...after), held(...before));
       const what = `${before.join()} then ${after.join()}`;
       assert.deepEqual(sockets.opened, after.map((text) => text.split(" ")[0]).sort(), what);
-      // The number of sockets may differ, but not the targets.
+      // The socket count may differ, but the targets must match.
       assert.deepEqual(targets(served()), targets(after.filter((text) => !text.includes("sctp"))), what);
       await handler.release(held(...after));
       assert.deepEqual([served(), sockets.opened], [[], []], what);
@@ -91,7 +89,7 @@ test("any set of ports can change to any other, and no proxy or socket is left o
   }
 });
 
-/** Returns the targets without duplicates. */
+/** Returns the unique proxy targets. */
 function targets(lines: readonly string[]): readonly string[] {
   return [...new Set(lines.flatMap((line) => line.split(/ for IPv4 | /).slice(1)))].sort();
 }

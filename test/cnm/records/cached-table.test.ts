@@ -5,7 +5,7 @@ import { MemoryStore } from "../../../src/store/index.ts";
 import { endpointRecord, idOf, networkRecord } from "../samples.ts";
 import { withTwin } from "../world.ts";
 
-test("a damaged record is refused, with its key and its field", async () => {
+test("rejects a corrupt record and reports its key and field", async () => {
   const store = new MemoryStore();
   const damaged = { ...networkRecord("net"), pools: "none" };
   await store.transact((transaction) => transaction.put(`networks/${damaged.id}`, damaged));
@@ -15,7 +15,7 @@ test("a damaged record is refused, with its key and its field", async () => {
   });
 });
 
-test("a change of a record keeps the fields of a newer weft", async () => {
+test("updating a record preserves fields written by a newer version", async () => {
   const store = new MemoryStore();
   const newer = { ...networkRecord("net", { state: "creating" }), policy: "strict" };
   await store.transact((transaction) => transaction.put(`networks/${newer.id}`, newer));
@@ -23,7 +23,7 @@ test("a change of a record keeps the fields of a newer weft", async () => {
   assert.deepEqual(store.get(`networks/${newer.id}`), { ...newer, state: "ready" });
 });
 
-test("a backend's weight is read back although other hosts would not accept it", async () => {
+test("loads a stored backend weight that other hosts would reject", async () => {
   const store = new MemoryStore();
   const endpoint = endpointRecord("net", "task", { sandbox: "box" });
   const backend = { service: idOf("web"), weight: 1000 };
@@ -35,10 +35,10 @@ test("a backend's weight is read back although other hosts would not accept it",
   assert.deepEqual(tables.endpoints.get(endpoint.id)?.join?.backend, backend);
 });
 
-test("an option of the wrong type is refused before it can keep the controller from opening", () =>
+test("rejects a wrongly typed option so that the stored record cannot break startup", () =>
   withTwin(async (world) => {
     await world.open();
-    const labels = JSON.parse('{ "replicas": 3 }'); // as a program in JavaScript can give it
+    const labels = JSON.parse('{ "replicas": 3 }'); // possible from plain JavaScript
     await assert.rejects(world.controller.createNetwork("bridge", "net", { labels }), {
       code: "INVALID_OPTION",
       message: /^invalid value for labels\.replicas: /,

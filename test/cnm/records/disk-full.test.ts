@@ -8,7 +8,7 @@ import { withNetns } from "../../netns-fixture.ts";
 import { smallDisk } from "../../store/small-disk.ts";
 import { temporaryFolder } from "../../store/temporary-folder.ts";
 
-test("on a full disk changes are refused, no record is lost, and the controller keeps working", async (t) => {
+test("rejects writes on a full disk, loses no records and keeps running", async (t) => {
   const disk = smallDisk(t, 512);
   await withNetns(1, async ([host]) => {
     const root = join(disk, "root");
@@ -23,7 +23,7 @@ test("on a full disk changes are refused, no record is lost, and the controller 
       const grow = () => own.transact((tx) => tx.put("large", "x".repeat(300_000)));
       await assert.rejects(grow, isFull);
       assert.equal(own.get("large"), undefined);
-      // Create networks until the disk is full. The last one must leave nothing behind.
+      // Create networks until the disk is full. The failed create must leave nothing behind.
       let made = 0;
       try {
         for (; ; made++)
@@ -54,7 +54,7 @@ test("on a full disk changes are refused, no record is lost, and the controller 
   });
 });
 
-test("restoring a backup restores the records and the host", async (t) => {
+test("restoring a backup restores both the records and the host's network state", async (t) => {
   await withNetns(1, async ([host]) => {
     const folder = temporaryFolder(t);
     const root = join(folder, "root");
@@ -91,7 +91,6 @@ function isFull(error: unknown): boolean {
   return isWeftError(error, "DISK_FULL") && /make room and try again/.test(error.message);
 }
 
-/** Fills a disk. */
 function fill(disk: string): void {
   const { bavail, bsize } = statfsSync(disk);
   writeFileSync(join(disk, "filler"), Buffer.alloc(bavail * bsize));

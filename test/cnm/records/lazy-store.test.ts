@@ -6,7 +6,7 @@ import { TestClock } from "../deterministic.ts";
 
 const keysOf = (store: LazyStore) => Array.from(store.range(""), ({ key }) => key);
 
-test("a deferred write that throws is dropped as a whole, is reported once, and hinders no other write", async () => {
+test("rolls back a failed deferred write and reports it once without blocking other writes", async () => {
   const errors: unknown[] = [];
   const store = new LazyStore(new MemoryStore(), new TestClock(), (error) => errors.push(error));
   store.transactLater((transaction) => transaction.put("before", 1));
@@ -23,7 +23,7 @@ test("a deferred write that throws is dropped as a whole, is reported once, and 
   assert.match(String(errors[0]), /invalid store key/);
 });
 
-test("a transaction that throws does not lose the deferred writes", async () => {
+test("keeps deferred writes when a transaction throws", async () => {
   const store = new LazyStore(new MemoryStore(), new TestClock(), assert.ifError);
   store.transactLater((transaction) => transaction.put("deferred", 1));
   await assert.rejects(
@@ -34,7 +34,7 @@ test("a transaction that throws does not lose the deferred writes", async () => 
   assert.deepEqual(keysOf(store), ["deferred"]);
 });
 
-test("a store on a full disk closes, and leaves no timer that would keep the process alive", async (t) => {
+test("closes on a full disk without leaving a timer that keeps the process alive", async (t) => {
   const disk = new MemoryStore();
   t.mock.method(disk, "transact", () => Promise.reject(new Error("the disk is full")));
   const errors: unknown[] = [];

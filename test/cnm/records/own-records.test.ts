@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { isWeftError } from "../../../src/core/index.ts";
 import { onBoth } from "../world.ts";
 
-onBoth("own records are separated by name, changed atomically, and kept after a crash", async (world) => {
+onBoth("application records are namespaced, update atomically and survive a crash", async (world) => {
   const own = world.controller.own("sandboxes");
   await own.transact((transaction) => {
     transaction.put("a/1", { n: 1 });
@@ -38,30 +38,27 @@ onBoth("own records are separated by name, changed atomically, and kept after a 
   assert.deepEqual(await world.controller.drift(), []);
 });
 
-onBoth("a transaction of own records also writes deferred writes", async (world) => {
+onBoth("a transaction on application records flushes deferred writes", async (world) => {
   const { controller } = world;
   const network = await controller.createNetwork("bridge", "net");
-  const state = () => (world.bare.store.get(`networks/${network.id}`) as { state: string }).state; // a record
+  const state = () => (world.bare.store.get(`networks/${network.id}`) as { state: string }).state;
   assert.equal(state(), "creating");
   await controller.own("mine").transact((transaction) => transaction.put("k", 1));
   assert.equal(state(), "ready");
 });
 
-onBoth(
-  "the name of own records is checked, and they cannot be changed after the controller was closed",
-  async (world) => {
-    const { controller } = world;
-    for (const name of ["", "A", "a/b", "-", "x".repeat(64)])
-      assert.throws(() => controller.own(name), {
-        code: "INVALID_NAME",
-        message: /^invalid name of records/,
-      });
-    const own = controller.own("mine");
-    await controller.close();
-    await assert.rejects(
-      own.transact((transaction) => transaction.put("k", 1)),
-      (error) => isWeftError(error, "CONTROLLER_CLOSED"),
-    );
-    await world.open();
-  },
-);
+onBoth("application records reject invalid names, and writes after the controller closes", async (world) => {
+  const { controller } = world;
+  for (const name of ["", "A", "a/b", "-", "x".repeat(64)])
+    assert.throws(() => controller.own(name), {
+      code: "INVALID_NAME",
+      message: /^invalid name of records/,
+    });
+  const own = controller.own("mine");
+  await controller.close();
+  await assert.rejects(
+    own.transact((transaction) => transaction.put("k", 1)),
+    (error) => isWeftError(error, "CONTROLLER_CLOSED"),
+  );
+  await world.open();
+});

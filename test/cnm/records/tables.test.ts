@@ -24,7 +24,7 @@ async function loaded(
   return tables;
 }
 
-test("a network is found by id, name and id prefix", async () => {
+test("finds a network by ID, name or ID prefix", async () => {
   const tables = await loaded([networkRecord("n1"), networkRecord("n2")]);
   for (const text of ["n1", idOf("n1"), idOf("n1").slice(0, 8)])
     assert.equal(tables.findNetwork(text).name, "n1");
@@ -32,15 +32,15 @@ test("a network is found by id, name and id prefix", async () => {
     assert.throws(() => tables.findNetwork(text), coded("NETWORK_NOT_FOUND"));
 });
 
-test("a name takes precedence over another network's id prefix", async () => {
+test("a name takes precedence over another network's ID prefix", async () => {
   const name = idOf("n1").slice(0, 4);
   const tables = await loaded([networkRecord("n1"), networkRecord(name)]);
   assert.equal(tables.findNetwork(name).name, name);
 });
 
-test("an ambiguous prefix is refused; networks that are being deleted do not count", async () => {
+test("rejects an ambiguous ID prefix, ignoring networks that are being deleted", async () => {
   const similar = (name: string, digit: string, state: "ready" | "deleting") =>
-    // An id has 64 hexadecimal digits.
+    // IDs are 64 hex digits.
     networkRecord(name, { id: `${"a".repeat(63)}${digit}` as ReturnType<typeof idOf>, state });
   const both = await loaded([similar("n1", "1", "ready"), similar("n2", "2", "ready")]);
   assert.throws(() => both.findNetwork("aaaa"), coded("AMBIGUOUS_ID"));
@@ -48,7 +48,7 @@ test("an ambiguous prefix is refused; networks that are being deleted do not cou
   assert.equal(one.findNetwork("aaaa").name, "n1");
 });
 
-test("an object that is being deleted is not found, and its name is free", async () => {
+test("hides objects that are being deleted and lets their names be reused", async () => {
   const tables = await loaded(
     [networkRecord("n1", { state: "deleting" }), networkRecord("n2")],
     [endpointRecord("n2", "e1", { state: "deleting" })],
@@ -63,14 +63,18 @@ test("an object that is being deleted is not found, and its name is free", async
   tables.claimEndpointName(networkRecord("n2"), "e1", idOf("other"));
 });
 
-test("a name can be claimed only once until it is freed", async () => {
+test("a claimed name cannot be claimed again until it is released", async () => {
   const tables = await loaded([networkRecord("n1")], [endpointRecord("n1", "e1")], [sandboxRecord("c1")]);
   const network = networkRecord("n1");
   assert.throws(() => tables.claimNetworkName("n1", idOf("x")), coded("NETWORK_EXISTS"));
   assert.throws(() => tables.claimContainer("c1", idOf("x")), coded("SANDBOX_EXISTS"));
   assert.throws(() => tables.claimEndpointName(network, "e1", idOf("x")), coded("ENDPOINT_EXISTS"));
   tables.freeContainer("c1", idOf("x"));
-  assert.throws(() => tables.claimContainer("c1", idOf("x")), coded("SANDBOX_EXISTS"), "it is another's");
+  assert.throws(
+    () => tables.claimContainer("c1", idOf("x")),
+    coded("SANDBOX_EXISTS"),
+    "only the owner can free it",
+  );
   tables.freeNetworkName("n1");
   tables.freeContainer("c1", idOf("c1"));
   tables.freeEndpointName(network.id, "e1");
@@ -79,7 +83,7 @@ test("a name can be claimed only once until it is freed", async () => {
   tables.claimEndpointName(network, "e1", idOf("x"));
 });
 
-test("names that differ only in case cannot be claimed together, because DNS does not distinguish them", async () => {
+test("rejects names that differ only in case, since DNS is case-insensitive", async () => {
   const tables = await loaded([networkRecord("Net")], [endpointRecord("Net", "E1")], [sandboxRecord("FOO")]);
   const network = networkRecord("Net");
   assert.throws(
@@ -94,7 +98,7 @@ test("names that differ only in case cannot be claimed together, because DNS doe
   assert.throws(() => tables.findSandbox("foo"), coded("SANDBOX_NOT_FOUND"));
 });
 
-test("a sandbox's endpoints are listed in the order of joining, without those that are leaving", async () => {
+test("lists a sandbox's endpoints in join order, omitting those that are leaving", async () => {
   const endpoints = [
     endpointRecord("n1", "third", { sandbox: "c1", order: 3 }),
     endpointRecord("n2", "first", { sandbox: "c1", order: 1 }),
@@ -104,7 +108,7 @@ test("a sandbox's endpoints are listed in the order of joining, without those th
   const tables = await loaded([], endpoints, []);
   const names = () => tables.endpointsIn(idOf("c1")).map(({ name }) => name);
   assert.deepEqual(names(), ["first", "third"]);
-  // Writing a record again does not change the order.
+  // Rewriting a record must not change the order.
   tables.setEndpoint(endpointRecord("n2", "first", { sandbox: "c1", order: 1 }));
   assert.deepEqual(names(), ["first", "third"]);
   tables.setEndpoint(endpointRecord("n2", "first"));
@@ -113,7 +117,7 @@ test("a sandbox's endpoints are listed in the order of joining, without those th
   assert.deepEqual(names(), []);
 });
 
-test("a deferred write changes only the current record, and does not restore a deleted one", async () => {
+test("a deferred write applies to the current record and never resurrects a deleted one", async () => {
   const store = new MemoryStore();
   const { networks, endpoints } = new Tables();
   const id = idOf("n1");

@@ -14,7 +14,7 @@ function factsOf(world: World): TwinFacts {
   return facts;
 }
 
-/** Reports a change of links by another program, and waits until the controller has processed it. */
+/** Signals an external link change and waits for the controller to process it. */
 async function reportLinkChange(world: World, ...links: readonly string[]): Promise<void> {
   factsOf(world).changeHost({ change: "other links", links });
   world.clock.wakeAll();
@@ -46,7 +46,7 @@ async function onVlan(world: World): Promise<void> {
   await box.connect(two, { interfaceName: "two" });
 }
 
-test("a parent's new MTU is recorded and applied to all links on it", () =>
+test("records a parent's new MTU and applies it to all child links", () =>
   withTwin(
     async (world) => {
       await onVlan(world);
@@ -58,7 +58,7 @@ test("a parent's new MTU is recorded and applied to all links on it", () =>
         assert.deepEqual(await mtus(world), { "eth0.10": mtu, one: mtu, two: mtu });
         assert.deepEqual(await world.controller.drift(), []);
       }
-      // Linux reduced the MTU itself the second time, so there was only one repair.
+      // The kernel lowers child MTUs automatically, so only the increase needed a repair.
       assert.equal(world.controller.repairs.repairs, 1);
       await world.restart();
       assert.deepEqual(await mtus(world), { "eth0.10": 1400, one: 1400, two: 1400 });
@@ -66,19 +66,19 @@ test("a parent's new MTU is recorded and applied to all links on it", () =>
     { selfRepair: true },
   ));
 
-test("changes of links that weft does not use are ignored", () =>
+test("ignores changes to links that weft does not use", () =>
   withTwin(
     async (world) => {
       await onVlan(world);
       world.hand.addUplink("other");
       const before = world.clock.sleeps.length;
       await reportLinkChange(world, "other", "eth1");
-      assert.equal(world.clock.sleeps.length, before, "the controller did not react");
+      assert.equal(world.clock.sleeps.length, before, "the controller must not react");
     },
     { selfRepair: true },
   ));
 
-test("when a parent comes back, all links on it are created again with its current MTU", () =>
+test("recreates child links with the current MTU when their parent reappears", () =>
   withTwin(
     async (world) => {
       await onVlan(world);
@@ -100,7 +100,7 @@ test("when a parent comes back, all links on it are created again with its curre
     { selfRepair: true },
   ));
 
-test("a network that is created after an unnoticed MTU change gets the same MTU as the others", () =>
+test("a network created after an undetected MTU change gets the same MTU as its siblings", () =>
   withTwin(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 2000);
@@ -115,7 +115,7 @@ test("a network that is created after an unnoticed MTU change gets the same MTU 
     assert.deepEqual(await mtus(world), { "eth0.10": 2000, one: 2000, two: 2000 });
   }));
 
-test("concurrent calls of drift() and joins agree on the MTU", () =>
+test("concurrent drift() calls and joins converge on the same MTU", () =>
   withTwin(async (world) => {
     await onVlan(world);
     const network = world.controller.network("n1");
@@ -129,15 +129,15 @@ test("concurrent calls of drift() and joins agree on the MTU", () =>
     assert.equal((await mtus(world)).eth0, 3009);
   }));
 
-test("a network that is being deleted does not keep the old MTU for a new endpoint", () =>
+test("a network that is being deleted does not force its stale MTU on a new endpoint", () =>
   withTwin(async ({ controller, hand, twin }) => {
     hand.addUplink("eth0");
     const going = await controller.createNetwork("macvlan", "n1", { options: vlan });
     const network = await controller.createNetwork("macvlan", "n2", { options: vlan });
     const box = await controller.createSandbox("c1");
     hand.setMtu("eth0", 9000);
-    // Keep the kernel busy, so that the network's objects are still wanted when its record is already marked as
-    // deleted.
+    // Stall the kernel so that the network's objects are still in the desired state after its record is
+    // marked as deleted.
     const apply = twin.apply.bind(twin);
     let free = () => {};
     const busy = new Promise<void>((resolve) => {
@@ -162,7 +162,7 @@ test("a network that is being deleted does not keep the old MTU for a new endpoi
     assert.deepEqual(await controller.drift(), []);
   }));
 
-test("facts that cannot be read at a start are reported, and everything else is restored", () =>
+test("reports unreadable host facts at startup and restores everything else", () =>
   withTwin(async (world) => {
     await onVlan(world);
     const facts = factsOf(world);
@@ -178,7 +178,7 @@ test("facts that cannot be read at a start are reported, and everything else is 
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
-test("a VLAN parent can be named by an alternative name of its link", () =>
+test("accepts an interface altname in a VLAN parent", () =>
   withTwin(
     async (world) => {
       const { controller, hand } = world;
@@ -217,7 +217,7 @@ function assertUnchanged(world: World, name: string): void {
   assert.deepEqual(there.sort(), ["address", "link", "up"]);
 }
 
-/** Replaces weft's VLAN link by one of the administrator with the same name. */
+/** Replaces weft's VLAN link with an administrator-created link of the same name. */
 function takeOver({ hand }: World, id: number): void {
   hand.deleteLink("eth0.10");
   hand.addVlan("eth0.10", "eth0", id);
@@ -231,7 +231,7 @@ async function removeAll(world: World): Promise<void> {
   await world.settle();
 }
 
-test("the administrator's VLAN link that replaces weft's is used from then on, and not changed", () =>
+test("adopts an administrator's replacement VLAN link without modifying it", () =>
   withTwin(async (world) => {
     await onVlan(world);
     await world.kill(() => takeOver(world, 10));
@@ -247,7 +247,7 @@ test("the administrator's VLAN link that replaces weft's is used from then on, a
     assertUnchanged(world, "eth0.10");
   }));
 
-test("an administrator's VLAN link that replaces weft's is also detected while weft is running", () =>
+test("detects an administrator's replacement VLAN link at runtime", () =>
   withTwin(
     async (world) => {
       await onVlan(world);
@@ -261,7 +261,7 @@ test("an administrator's VLAN link that replaces weft's is also detected while w
     { selfRepair: true },
   ));
 
-test("a link with another VLAN id is reported and not used, and weft's link is restored when it is gone", () =>
+test("reports a replacement link with the wrong VLAN ID and recreates weft's link once it is removed", () =>
   withTwin(async (world) => {
     await onVlan(world);
     await world.kill(() => takeOver(world, 20));
@@ -290,7 +290,7 @@ test("a link with another VLAN id is reported and not used, and weft's link is r
     assertUnchanged(world, "eth0.10");
   }));
 
-onBoth("the administrator's bridge that replaces weft's is not changed", async (world) => {
+onBoth("does not modify an administrator's replacement bridge", async (world) => {
   const { hand } = world;
   const network = await world.controller.createNetwork("bridge", "n1", {
     options: { "com.docker.network.bridge.name": "brnet" },
@@ -320,7 +320,7 @@ onBoth("the administrator's bridge that replaces weft's is not changed", async (
   assert.deepEqual(kept.sort(), ["address", "link", "up"]);
 });
 
-onBoth("an MTU change while weft was not running is applied at the next start", async (world) => {
+onBoth("applies an MTU change made while weft was down on the next start", async (world) => {
   world.hand.addUplink("eth0");
   const network = await world.controller.createNetwork("macvlan", "n1", { options: parent });
   const box = await world.controller.createSandbox("c1");
@@ -332,7 +332,7 @@ onBoth("an MTU change while weft was not running is applied at the next start", 
   assert.equal(record.parent?.mtu, 2000);
 });
 
-onBoth("a parent that is missing at a start can come back later", async (world) => {
+onBoth("recovers when a parent interface that was missing at startup reappears", async (world) => {
   world.hand.addUplink("eth0");
   const network = await world.controller.createNetwork("macvlan", "n1", { options: parent });
   const box = await world.controller.createSandbox("c1");
@@ -348,30 +348,27 @@ onBoth("a parent that is missing at a start can come back later", async (world) 
   assert.deepEqual(await world.controller.drift(), []);
 });
 
-onBoth(
-  "an IPv6 address that the kernel removed because of an MTU below 1280 is restored with a larger MTU",
-  async (world) => {
-    world.hand.addUplink("eth0");
-    const network = await world.controller.createNetwork("macvlan", "n1", { ipv6: true, options: parent });
-    const box = await world.controller.createSandbox("c1");
-    await box.connect(network);
-    const addresses = async () => {
-      const found = await world.bare.kernel.read({ namespaces: [box.key], lookUp: [] });
-      return found.flatMap(({ object, marked }): KernelObject[] =>
-        marked && object.kind === "address" ? [object] : [],
-      ).length;
-    };
-    assert.equal(await addresses(), 2);
-    world.hand.setMtu("eth0", 1000);
-    await world.controller.drift();
-    world.hand.setMtu("eth0", 1500);
-    assert.deepEqual(await world.controller.repair(), []);
-    assert.deepEqual(await world.controller.drift(), []);
-    assert.equal(await addresses(), 2);
-  },
-);
+onBoth("restores an IPv6 address lost to an MTU below 1280 once the MTU is raised", async (world) => {
+  world.hand.addUplink("eth0");
+  const network = await world.controller.createNetwork("macvlan", "n1", { ipv6: true, options: parent });
+  const box = await world.controller.createSandbox("c1");
+  await box.connect(network);
+  const addresses = async () => {
+    const found = await world.bare.kernel.read({ namespaces: [box.key], lookUp: [] });
+    return found.flatMap(({ object, marked }): KernelObject[] =>
+      marked && object.kind === "address" ? [object] : [],
+    ).length;
+  };
+  assert.equal(await addresses(), 2);
+  world.hand.setMtu("eth0", 1000);
+  await world.controller.drift();
+  world.hand.setMtu("eth0", 1500);
+  assert.deepEqual(await world.controller.repair(), []);
+  assert.deepEqual(await world.controller.drift(), []);
+  assert.equal(await addresses(), 2);
+});
 
-onBoth("a renamed parent keeps the links on it, and the missing name is reported", async (world) => {
+onBoth("keeps the child links of a renamed parent and reports the old name as missing", async (world) => {
   const { controller, hand } = world;
   hand.addUplink("eth0");
   const network = await controller.createNetwork("macvlan", "n1", { options: parent });
@@ -408,7 +405,7 @@ onBoth("a renamed parent keeps the links on it, and the missing name is reported
   assert.deepEqual(await world.controller.drift(), []);
 });
 
-test("objects that cannot be restored because their parent is missing do not count as repaired", () =>
+test("does not count objects as repaired while their parent interface is missing", () =>
   withTwin(
     async (world) => {
       await onVlan(world);
@@ -446,11 +443,11 @@ onBoth("an endpoint that joins after its parent's MTU was reduced gets the new M
   assert.deepEqual(await controller.drift(), []);
 });
 
-test("joining on a VLAN link whose MTU differs from its parent's corrects the MTU", () =>
+test("corrects a VLAN link's MTU on join if it differs from the parent's", () =>
   withTwin(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 1300);
-    world.hand.setMtu("eth0", 1400); // the sub-interface stays at 1300, as it does on Linux
+    world.hand.setMtu("eth0", 1400); // the subinterface stays at 1300, as on Linux
     const box = await world.controller.createSandbox("c2");
     await box.connect(world.controller.network("n1"), { interfaceName: "three" });
     const { three, "eth0.10": below } = await mtus(world);

@@ -4,7 +4,7 @@ import type { ErrorCode } from "../../../src/core/index.ts";
 import type { World } from "../world.ts";
 import { type Case, eachFault, inMemory, onLinux, type RuntimeNetns, repair, restart } from "./cut-off.ts";
 
-/** Creates a sandbox with an endpoint of a plugin driver, whose link is moved into it, and a published UDP port. */
+/** Creates a sandbox with a published UDP port and a plugin endpoint whose link is moved inside. */
 async function setUp({ controller }: World, netnsPath: string | undefined): Promise<void> {
   const plugged = await controller.createNetwork("plugin", "plugged");
   const bridged = await controller.createNetwork("bridge", "bridged");
@@ -45,20 +45,21 @@ for (const runtimes of [false, true]) {
     for (const part of ["kernel", "store"] as const) {
       const one: Case = { ...common, inWorld: inMemory, part };
       for (const kind of ["crash before", "crash after"] as const)
-        test(`${name}: the next start repairs a ${kind} any operation of the ${part} (in memory)`, () =>
+        test(`${name}: recovers on restart from a ${kind} any ${part} operation (in memory)`, () =>
           assertRecovers(one, kind, restart));
       for (const kind of ["refused", "refused from then on"] as const)
-        test(`${name}: repair() completes it after an operation of the ${part} was ${kind} (in memory)`, () =>
+        test(`${name}: repair() recovers when a ${part} operation is ${kind} (in memory)`, () =>
           assertRecovers(one, kind, repair));
     }
-    // On Linux one kind is enough, because a crash before an operation is a crash after the previous one.
+    // One fault kind is enough on Linux: crashing before an operation is equivalent to crashing after the
+    // previous one.
     const one: Case = { ...common, inWorld: onLinux, part: "kernel" };
-    test(`${name}: the next start repairs a crash after any operation of the kernel (Linux)`, () =>
+    test(`${name}: recovers on restart from a crash after any kernel operation (Linux)`, () =>
       assertRecovers(one, "crash after", restart));
   }
 }
 
-test("repair() completes a deletion in a runtime's namespace after an error (Linux)", () =>
+test("repair() completes a failed deletion in a runtime-owned namespace (Linux)", () =>
   assertRecovers(
     {
       action: async ({ controller }) => controller.sandbox("c1").delete(),

@@ -8,9 +8,7 @@ type Action = Omit<Case, "inWorld" | "part"> & { readonly name: string };
 
 const sandboxCreation = "creating a sandbox with sysctls and an interface name";
 
-/**
- * Operations that are interrupted. Each must then be complete or without effect, and must succeed when it is repeated.
- */
+/** The operations to interrupt. Each must be atomic and must succeed when retried. */
 const actions: readonly Action[] = [
   {
     name: "creating the predefined networks",
@@ -31,7 +29,7 @@ const actions: readonly Action[] = [
     expectedErrors: [],
   },
   {
-    name: "creating a network from a configuration network",
+    name: "creating a network from a config-only network",
     setUp: ({ controller }) =>
       controller.createNetwork("bridge", "settings", {
         configOnly: true,
@@ -41,13 +39,13 @@ const actions: readonly Action[] = [
     expectedErrors: ["NETWORK_EXISTS"],
   },
   {
-    name: "creating a configuration network",
+    name: "creating a config-only network",
     setUp: async () => {},
     action: ({ controller }) => controller.createNetwork("bridge", "settings", { configOnly: true }),
     expectedErrors: ["NETWORK_EXISTS"],
   },
   {
-    name: "removing a configuration network",
+    name: "removing a config-only network",
     setUp: ({ controller }) => controller.createNetwork("bridge", "settings", { configOnly: true }),
     action: async ({ controller }) => controller.network("settings").delete(),
     expectedErrors: ["NETWORK_NOT_FOUND"],
@@ -77,7 +75,7 @@ const actions: readonly Action[] = [
   },
 ];
 
-/** Like {@link repair}, but accepts POOL_OVERLAP, because a network that could not be removed keeps its subnet. */
+/** Like {@link repair}, but tolerates POOL_OVERLAP: a network keeps its subnet if removal fails. */
 const recover: Recover = (world, fault, action) =>
   repair(world, fault, () =>
     action().catch((error: unknown) => {
@@ -86,7 +84,7 @@ const recover: Recover = (world, fault, action) =>
   );
 
 for (const { name, ...action } of actions) {
-  test(`${name} is complete or without effect after a crash at any point, and can be repeated`, async () => {
+  test(`${name} is atomic and can be retried after a crash at any point`, async () => {
     for (const part of ["kernel", "store"] as const) {
       for (const kind of ["crash before", "crash after"] as const) {
         const faults = await eachFault({ inWorld: inMemory, part, ...action }, kind, restart);
@@ -95,10 +93,10 @@ for (const { name, ...action } of actions) {
     }
   });
 
-  // A failed creation of a sandbox leaves traces of its rollback. faults.test.ts checks those.
+  // Rolling back a failed sandbox creation has side effects, which faults.full.test.ts covers.
   if (name === sandboxCreation) continue;
 
-  test(`${name} is complete or without effect after an error at any point, and can be repeated`, async () => {
+  test(`${name} is atomic and can be retried after an error at any point`, async () => {
     for (const part of ["kernel", "store"] as const)
       await eachFault({ inWorld: inMemory, part, ...action }, "refused", recover);
   });

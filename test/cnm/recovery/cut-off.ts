@@ -7,19 +7,19 @@ import { TwinKernel } from "../twin/twin-host.ts";
 import { type World, type WorldOptions, withLinux, withTwin } from "../world.ts";
 import { Fault, type FaultKind, FaultyKernel, FaultyStore } from "./faults.ts";
 
-/** A network namespace of a container runtime, and a function that returns weft's objects in it. */
+/** A network namespace owned by a container runtime, with a function to list weft's objects in it. */
 export interface RuntimeNetns {
   readonly path: string;
   readonly holds: (world: World) => readonly string[];
 }
 
-/** Runs a test with a world and a namespace of a container runtime. */
+/** Runs a test with a test host and a runtime-owned network namespace. */
 export type InWorld = (
   body: (world: World, netns: RuntimeNetns) => Promise<void>,
   options: WorldOptions,
 ) => Promise<void>;
 
-/** Runs the test in memory. */
+/** Runs the test against the in-memory kernel. */
 export const inMemory: InWorld = (body, options) => {
   const path = "/proc/77/ns/net";
   const holds = ({ twin }: World) =>
@@ -30,7 +30,7 @@ export const inMemory: InWorld = (body, options) => {
   return withTwin((world) => body(world, { path, holds }), options);
 };
 
-/** Runs the test on this machine's kernel. */
+/** Runs the test against the real kernel. */
 export const onLinux: InWorld = (body, options) =>
   withNetns(1, ([far]) => {
     const lines = (...command: readonly [string, ...string[]]) =>
@@ -48,7 +48,7 @@ export const onLinux: InWorld = (body, options) =>
 async function everything(world: World, plugin: FakePluginDriver, netns: RuntimeNetns) {
   await world.settle();
   return [
-    // The name of a plugin's link contains the endpoint's id, which differs if the endpoint was created twice.
+    // Plugin link names include the endpoint ID, which changes if the endpoint is recreated.
     ...(await tablesOf(world)).map((line) => line.replace(/pg-[0-9a-f]{8}/, "pg-link")),
     ...[...plugin.state].map((one) => `plugin ${one}`).sort(),
     ...netns.holds(world).map((one) => `runtime's ${one}`),
@@ -56,9 +56,7 @@ async function everything(world: World, plugin: FakePluginDriver, netns: Runtime
   ];
 }
 
-/**
- * Returns the ports and addresses whose conntrack entries were deleted since the operation began. Only known in memory.
- */
+/** Lists the ports and addresses whose conntrack entries the operation flushed (in memory only). */
 function forgottenFlows({ bare: { kernel } }: World): readonly string[] {
   const effects = kernel instanceof TwinKernel ? kernel.effects : [];
   const forgotten = effects.flatMap((one) =>
@@ -67,18 +65,18 @@ function forgottenFlows({ bare: { kernel } }: World): readonly string[] {
   return [...new Set(forgotten)].map((what) => `flows of ${what} forgotten`).sort();
 }
 
-/** An operation to test, and the part of the world in which errors and crashes are simulated. */
+/** An operation under test, and the component to inject errors and crashes into. */
 export interface Case {
   readonly inWorld: InWorld;
   readonly part: "kernel" | "store";
-  /** Creates what the operation needs. */
+  /** Creates the operation's prerequisites. */
   readonly setUp: (world: World, netns: RuntimeNetns) => Promise<unknown>;
   readonly action: (world: World) => Promise<unknown>;
-  /** The errors that are expected when the operation is repeated after it has succeeded. */
+  /** Errors expected when retrying an operation that already succeeded. */
   readonly expectedErrors: readonly ErrorCode[];
 }
 
-/** Runs `body` in a new world. Returns whether the fault occurred, and the final state. */
+/** Runs `body` on a fresh test host. Returns whether the fault fired, and the final state. */
 export async function round(
   { inWorld, part, setUp }: Omit<Case, "action" | "expectedErrors">,
   body: (world: World, fault: Fault, plugin: FakePluginDriver) => Promise<unknown>,
@@ -111,9 +109,8 @@ export async function round(
 }
 
 /**
- * Runs the operation without a fault, and then with a fault at its first step, at its second, and so on until the fault
- * no longer occurs. `recover` recovers from each fault. The final state must always be the same. Returns the number of
- * faults.
+ * Runs the operation cleanly, then once per step with a fault injected at that step, followed by `recover`.
+ * Every run must reach the same final state. Returns the number of faults injected.
  */
 export async function eachFault(one: Case, kind: FaultKind, recover: Recover): Promise<number> {
   const { found: expected } = await round(one, (world) => one.action(world));
@@ -122,7 +119,7 @@ export async function eachFault(one: Case, kind: FaultKind, recover: Recover): P
       fault.arm(at, kind);
       await recover(world, fault, () => one.action(world));
       assert.deepEqual(await world.controller.drift(), []);
-      // If nothing was recorded, the operation has to be repeated.
+      // Retry, in case the fault fired before anything was persisted.
       await one.action(world).catch((error: unknown) => {
         assert.ok(isWeftError(error) && one.expectedErrors.includes(error.code), String(error));
       });
@@ -132,10 +129,10 @@ export async function eachFault(one: Case, kind: FaultKind, recover: Recover): P
   }
 }
 
-/** Runs an operation with a fault, and then recovers from the fault. */
+/** Runs an operation with a fault armed, then recovers from the fault. */
 export type Recover = (world: World, fault: Fault, action: () => Promise<unknown>) => Promise<void>;
 
-/** Recovers from a crash: opens a new controller. */
+/** Recovers from a crash by opening a new controller. */
 export const restart: Recover = async (world, fault, action) => {
   const crashed = fault.crashed();
   await Promise.race([crashed, action().then(() => world.controller.idle())]);
@@ -147,7 +144,7 @@ export const restart: Recover = async (world, fault, action) => {
   assert.deepEqual(world.events, []);
 };
 
-/** Recovers from an error: calls repair(). */
+/** Recovers from an error by calling repair(). */
 export const repair: Recover = async (world, fault, action) => {
   await action().catch((error: unknown) => {
     assert.ok(isWeftError(error, "STORE") || isWeftError(error, "KERNEL"), String(error));

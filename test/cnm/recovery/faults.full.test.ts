@@ -13,7 +13,7 @@ async function settled(world: World): Promise<readonly string[]> {
   return tablesOf(world);
 }
 
-/** Runs each step with a fault at its first operation, at its second, and so on until it succeeds. */
+/** Retries each step, moving the fault one operation later each time, until the step succeeds. */
 async function refuseEach(world: World, fault: Fault, steps: readonly LifeStep[]): Promise<number> {
   let strikes = 0;
   for (const { name, run } of steps) {
@@ -42,7 +42,7 @@ async function refuseEach(world: World, fault: Fault, steps: readonly LifeStep[]
 
 const kernelFault = new Fault();
 onBoth(
-  "an error in any kernel operation of a creation is thrown, and nothing remains",
+  "a create throws and rolls back if any kernel operation fails",
   async (world) => {
     const empty = await settled(world);
     assert.ok((await refuseEach(world, kernelFault, setUpSteps)) > 40);
@@ -53,7 +53,7 @@ onBoth(
   { kernel: (kernel) => new FaultyKernel(kernel, kernelFault) },
 );
 
-test("an error in any transaction of a creation is thrown, and nothing remains", async () => {
+test("a create throws and rolls back if any transaction fails", async () => {
   const fault = new Fault();
   await withTwin(
     async (world) => {
@@ -66,7 +66,7 @@ test("an error in any transaction of a creation is thrown, and nothing remains",
   );
 });
 
-test("a sandbox that could not be recorded does not exist, and can be created once there is space", async () => {
+test("discards a sandbox that could not be persisted and allows a retry once there is disk space", async () => {
   const fault = new Fault();
   await withTwin(
     async (world) => {
@@ -88,7 +88,7 @@ test("a sandbox that could not be recorded does not exist, and can be created on
   );
 });
 
-test("a sandbox that is deleted during its creation frees its name", () =>
+test("releases the name of a sandbox that is deleted mid-creation", () =>
   withTwin(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -114,7 +114,7 @@ test("a sandbox that is deleted during its creation frees its name", () =>
     assert.deepEqual(world.events, []);
   }));
 
-test("a disconnect that cannot be recorded keeps the sandbox's published ports", async () => {
+test("keeps published ports when a disconnect cannot be persisted", async () => {
   const fault = new Fault();
   await withTwin(
     async (world) => {
@@ -130,7 +130,7 @@ test("a disconnect that cannot be recorded keeps the sandbox's published ports",
   );
 });
 
-test("an error in acquiring a held object is thrown, and nothing remains", () =>
+test("throws and rolls back if a held object cannot be acquired", () =>
   withTwin(async (world) => {
     const fault = new Fault();
     world.held.onAcquire = ({ type }) => {
@@ -153,10 +153,10 @@ test("an error in acquiring a held object is thrown, and nothing remains", () =>
     assert.deepEqual(world.events, []);
   }));
 
-/** Runs all steps and ignores weft's errors. */
+/** Runs every step, ignoring any WeftError. */
 async function runAllOf(world: World, steps: readonly LifeStep[]): Promise<void> {
   for (const { run } of steps) {
-    // A step can fail because an earlier one has failed.
+    // A step may fail because an earlier one did.
     await Promise.resolve()
       .then(() => run(world))
       .catch((error: unknown) => assert.ok(isWeftError(error), String(error)));
@@ -164,7 +164,7 @@ async function runAllOf(world: World, steps: readonly LifeStep[]): Promise<void>
   await world.controller.idle();
 }
 
-/** Calls `round` with a fault at the first operation, at the second, and so on until the fault no longer occurs. */
+/** Calls `round` repeatedly, moving the fault one operation later until it no longer fires. */
 async function forEachOperation(
   kind: FaultKind,
   options: (fault: Fault) => WorldOptions,
@@ -173,7 +173,7 @@ async function forEachOperation(
   const fault = new Fault();
   for (let at = 1; ; at++) {
     await withTwin((world) => {
-      fault.arm(at, kind); // armed after the controller was opened
+      fault.arm(at, kind); // the controller is already open
       return round(world, fault);
     }, options(fault));
     if (!fault.triggered) return at - 1;
@@ -184,7 +184,7 @@ const onKernel = (fault: Fault): WorldOptions => ({ kernel: (kernel) => new Faul
 const onStore = (fault: Fault): WorldOptions => ({ store: (store) => new FaultyStore(store, fault) });
 
 for (const [what, options] of Object.entries({ kernel: onKernel, store: onStore })) {
-  test(`after the ${what} has refused all operations from any point on, the next start completes or undoes everything`, async () => {
+  test(`finishes or rolls back all work on restart after the ${what} starts failing at any point`, async () => {
     const rounds = await forEachOperation("refused from then on", options, async (world, fault) => {
       await runAllOf(world, [...setUpSteps, ...tearDownSteps]);
       fault.disarm();
@@ -198,7 +198,7 @@ for (const [what, options] of Object.entries({ kernel: onKernel, store: onStore 
   });
 
   for (const kind of ["crash before", "crash after"] as const) {
-    test(`the next start repairs a ${kind} any operation of the ${what}`, async () => {
+    test(`recovers on restart from a ${kind} any ${what} operation`, async () => {
       const rounds = await forEachOperation(kind, options, async (world, fault) => {
         const crashed = fault.crashed();
         const ended = runAllOf(world, [...setUpSteps, ...tearDownSteps]);
@@ -226,7 +226,7 @@ const emptyHost = [
   "sysctl net/ipv6/conf/all/forwarding = 0",
 ];
 
-/** Lets the pending promises of the crashed controller run. */
+/** Lets the crashed controller's pending promises settle. */
 async function turnsOfTheLoop(): Promise<void> {
   for (let i = 0; i < 5; i++) await new Promise<void>((resolve) => setImmediate(resolve));
 }

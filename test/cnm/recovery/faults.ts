@@ -9,7 +9,7 @@ import {
 } from "../../../src/kernel/index.ts";
 import type { Store, StoreChange, StoreEntry, StoreValue, Transaction } from "../../../src/store/index.ts";
 
-/** What happens at the operation for which a fault is armed. */
+/** How an injected fault affects the targeted operation. */
 export type FaultKind =
   /** The operation fails. */
   | "refused"
@@ -25,10 +25,10 @@ export class Fault {
   #left = 0;
   #kind: FaultKind = "refused";
   #dead = false;
-  /** Whether the fault has occurred. */
+  /** Whether the fault has fired. */
   triggered = false;
 
-  /** Arms the fault for the `at`-th operation from now, counted from 1. */
+  /** Arms the fault for the `at`-th operation from now (1-based). */
   arm(at: number, kind: FaultKind = "refused"): void {
     this.#left = at;
     this.#kind = kind;
@@ -45,7 +45,7 @@ export class Fault {
     return this.#dead;
   }
 
-  /** Returns the fault of the next operation, if any. */
+  /** Returns the fault to inject into the next operation, if any. */
   next(): FaultKind | undefined {
     if (this.#left > 1) {
       this.#left--;
@@ -58,13 +58,13 @@ export class Fault {
     return this.#kind;
   }
 
-  /** Simulates the death of the process. Returns a promise that never resolves. */
+  /** Simulates a process crash. The returned promise never resolves. */
   die(): Promise<never> {
     this.#onCrash();
     return never();
   }
 
-  /** Resolves when the process has died. */
+  /** Resolves when the simulated crash happens. */
   readonly crashed = () =>
     new Promise<"died">((resolve) => {
       this.#onCrash = () => resolve("died");
@@ -77,7 +77,7 @@ function never(): Promise<never> {
   return new Promise(() => {});
 }
 
-/** A kernel with faults. The operations before a fault are really executed, and the later ones are not. */
+/** A fault-injecting kernel wrapper. Operations before the fault run; later ones are skipped. */
 export class FaultyKernel implements Kernel {
   readonly #inner: Kernel;
   readonly #fault: Fault;
@@ -118,7 +118,7 @@ export class FaultyKernel implements Kernel {
   }
 }
 
-/** A store with faults in its transactions. */
+/** A store wrapper that injects faults into transactions. */
 export class FaultyStore implements Store {
   readonly #inner: Store;
   readonly #fault: Fault;

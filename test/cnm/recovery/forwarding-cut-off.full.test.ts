@@ -4,7 +4,7 @@ import { hostNetns, type KernelObject } from "../../../src/kernel/index.ts";
 import type { World } from "../world.ts";
 import { onLinux, restart, round } from "./cut-off.ts";
 
-/** A host that forwards on one link, and for IPv4 also on new links. */
+/** Sysctls that enable forwarding on one link and, for IPv4, on newly created links. */
 const routers: Readonly<Record<string, string>> = {
   "net/ipv4/conf/up0/forwarding": "1",
   "net/ipv4/conf/default/forwarding": "1",
@@ -38,7 +38,7 @@ async function deleteIfThere({ controller }: World): Promise<void> {
 interface Action {
   readonly setUp: (world: World) => Promise<unknown>;
   readonly action: (world: World) => Promise<unknown>;
-  /** A crash is simulated after every n-th operation. */
+  /** Inject a crash after every nth operation. */
   readonly every: number;
 }
 
@@ -48,7 +48,7 @@ const actions: Readonly<Record<string, Action>> = {
 };
 
 for (const [what, { setUp, action, every }] of Object.entries(actions)) {
-  test(`each link's forwarding setting is restored, even after a crash while a network is ${what}`, async () => {
+  test(`restores per-link forwarding settings after a crash while a network is being ${what}`, async () => {
     for (let at = 1, triggered = true; triggered; at += every) {
       const one = {
         inWorld: onLinux,

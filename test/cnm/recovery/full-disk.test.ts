@@ -1,4 +1,5 @@
-// The disk fills up at each transaction of an operation in turn. When there is room again, nothing of a refused operation may be left.
+// Simulates the disk filling up at each transaction of an operation. Once space is available again, the
+// failed operation must have left nothing behind.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Controller, Network } from "../../../src/cnm/index.ts";
@@ -15,7 +16,10 @@ import { FolderStore, type Store, type Transaction } from "../../../src/store/in
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { type World, withTwin } from "../world.ts";
 
-/** A disk that takes `room` more transactions. After them, it takes none, or with `takesChanges` those that add no key. */
+/**
+ * A disk that accepts `room` more transactions and then fails all writes. With `takesChanges`, only writes
+ * that add a key fail.
+ */
 interface Disk {
   room: number;
   readonly takesChanges: boolean;
@@ -41,7 +45,7 @@ class DiskStore extends FolderStore {
   }
 }
 
-const someId = "5".repeat(64) as Id; // 64 hexadecimal digits
+const someId = "5".repeat(64) as Id; // 64 hex digits
 
 function createOverlay(controller: Controller, number: number): Promise<Network> {
   return controller.createNetwork("overlay", `n${number}`, {
@@ -50,7 +54,7 @@ function createOverlay(controller: Controller, number: number): Promise<Network>
   });
 }
 
-/** Lets the controller hear of an endpoint on another host. The record is an addition whose write is deferred. */
+/** Announces a remote endpoint to the controller, which queues a deferred insert. */
 function hearOfOne(controller: Controller, network: Id): Promise<void> {
   const address = parseIpv4("10.7.1.77");
   const place = { addresses: [address], macAddress: macFromIpv4(address), vtep: parseAddress("192.0.2.2") };
@@ -59,7 +63,7 @@ function hearOfOne(controller: Controller, network: Id): Promise<void> {
   ]);
 }
 
-/** Each operation undoes itself if it succeeds, when the returned function is called. */
+/** An operation under test. On success it returns a function that undoes it. */
 type Operation = (
   controller: Controller,
   networks: readonly [Network, Network],
@@ -76,7 +80,7 @@ const operations: Readonly<Record<string, Operation>> = {
     const network = await controller.createNetwork("bridge", "more");
     return () => network.delete();
   },
-  "a port of the mesh": async (controller, [{ id: network }]) => {
+  "a routing mesh port": async (controller, [{ id: network }]) => {
     const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
     const vips = [parseAddress("10.7.1.200")];
     await controller.setServices([
@@ -86,12 +90,12 @@ const operations: Readonly<Record<string, Operation>> = {
   },
 };
 
-/** Lets all timers of the controller run out some times. */
+/** Fires all of the controller's timers several times. */
 async function letTimePass(world: World): Promise<void> {
   for (let round = 0; round < 6; round++) await world.settle();
 }
 
-/** Returns whether the disk has become full during the operation. */
+/** Runs one case and returns whether the disk filled up during the operation. */
 async function play(operation: Operation, room: number, takesChanges: boolean): Promise<boolean> {
   const disk: Disk = { room: Number.POSITIVE_INFINITY, takesChanges };
   const joined = new Set<Id>();
@@ -138,13 +142,13 @@ async function play(operation: Operation, room: number, takesChanges: boolean): 
 
 for (const [name, operation] of Object.entries(operations))
   for (const takesChanges of [true, false])
-    test(`nothing is left of ${name} after the disk has refused ${takesChanges ? "additions" : "all writes"}`, async () => {
+    test(`leaks nothing from ${name} when a full disk rejects ${takesChanges ? "additions" : "all writes"}`, async () => {
       let room = 0;
       while (await play(operation, room, takesChanges)) room++;
       assert.ok(room > 0);
     });
 
-test("a sandbox can be deleted on a full disk, although a deferred addition waits", () => {
+test("deletes a sandbox on a full disk even with a deferred insert pending", () => {
   const disk: Disk = { room: Number.POSITIVE_INFINITY, takesChanges: true };
   return withTwin(
     async (world) => {

@@ -7,14 +7,14 @@ import { withTwin } from "../world.ts";
 
 const subnets = [{ subnet: "10.5.0.0/29" }];
 
-/** Makes the route of a join fail, and then the deletion of its interface. */
+/** Fails the route creation during a join, and then the link deletion during its rollback. */
 function refuseJoinAndReturn({ op, object }: Operation): KernelError | undefined {
   const join = op === "create" && object.kind === "route";
   const back = op === "delete" && object.kind === "link";
   return join || back ? new KernelError({ errno: 12, call: op, object: object.kind }) : undefined;
 }
 
-test("an address is not allocated again while the interface of a failed join still exists", () =>
+test("does not reuse an address while the interface from a failed join still exists", () =>
   withTwin(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1", { ipam: { subnets } });
     const sandbox = await world.controller.createSandbox("c1");

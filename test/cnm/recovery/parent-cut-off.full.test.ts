@@ -18,7 +18,7 @@ async function makeAll(world: World, parent: string, mode?: string): Promise<voi
   await box.connect(world.controller.network("net"), { name: "e1" });
 }
 
-/** Operations on a network with a parent. */
+/** Operations on a network that has a parent interface. */
 const actions = (parent: string): Readonly<Record<string, Action>> => ({
   "create a network": {
     setUp: async ({ hand }) => hand.addUplink("eth0"),
@@ -48,22 +48,22 @@ const actions = (parent: string): Readonly<Record<string, Action>> => ({
 for (const [name, action] of Object.entries(actions("eth0.10"))) {
   for (const kind of ["crash before", "crash after"] as const)
     for (const part of ["kernel", "store"] as const)
-      test(`${name} on a VLAN: the next start repairs a ${kind} any operation of the ${part} (in memory)`, async () => {
+      test(`${name} on a VLAN: recovers on restart from a ${kind} any ${part} operation (in memory)`, async () => {
         await eachFault({ ...action, inWorld: inMemory, part }, kind, restart);
       });
   for (const part of ["kernel", "store"] as const)
-    test(`${name} on a VLAN: repair() completes it after an error in any operation of the ${part} (in memory)`, async () => {
+    test(`${name} on a VLAN: repair() recovers from an error in any ${part} operation (in memory)`, async () => {
       await eachFault({ ...action, inWorld: inMemory, part }, "refused", repair);
     });
 }
 
 for (const [name, action] of Object.entries(actions("eth0")))
   for (const kind of ["crash before", "crash after"] as const)
-    test(`${name} on a link: the next start repairs a ${kind} any operation of the kernel (Linux)`, async () => {
+    test(`${name} on a link: recovers on restart from a ${kind} any kernel operation (Linux)`, async () => {
       await eachFault({ ...action, inWorld: onLinux, part: "kernel" }, kind, restart);
     });
 
-test("a changed MTU is applied by the next start after a crash before or after any operation (in memory)", async () => {
+test("applies an MTU change on restart after a crash at any point (in memory)", async () => {
   const follow: Action = {
     setUp: async (world) => {
       await makeAll(world, "eth0.10");

@@ -47,7 +47,7 @@ const withNetwork = (work: (world: World) => Promise<void>) =>
     { selfRepair: true },
   );
 
-test("deleted rules are restored, counted, and reported with the program that deleted them", () =>
+test("restores deleted rules, counts the repair and reports which process deleted them", () =>
   withNetwork(async (world) => {
     world.hand.flushNftables();
     factsOf(world).changeHost(flushed);
@@ -58,10 +58,10 @@ test("deleted rules are restored, counted, and reported with the program that de
     assert.equal(event.by, "nft");
     assert.deepEqual(event.what, ["network n1: nft-table inet weft deleted"]);
     assert.equal(world.controller.repairs.repairs, 1);
-    assert.ok(world.controller.repairs.repairedObjects > 5, "the elements of the table count too");
+    assert.ok(world.controller.repairs.repairedObjects > 5, "table elements are counted too");
   }));
 
-test("a deleted link is reported by its sandbox and network, without the program that changed rules before", () =>
+test("reports a deleted link by sandbox and network, without blaming an earlier rule change", () =>
   withNetwork(async (world) => {
     const { controller, hand } = world;
     await controller.createSandbox("web", { endpoints: [{ network: controller.network("n1") }] });
@@ -77,7 +77,7 @@ test("a deleted link is reported by its sandbox and network, without the program
     assert.deepEqual(event, { event: "repaired", by: undefined, what: ["web on n1: link deleted"] });
   }));
 
-test("a change that does not affect weft's objects causes no repair", () =>
+test("ignores changes that do not affect weft's objects", () =>
   withNetwork(async (world) => {
     factsOf(world).changeHost(flushed);
     factsOf(world).changeHost({ change: "links", links: ["br-n1"] });
@@ -86,11 +86,11 @@ test("a change that does not affect weft's objects causes no repair", () =>
     assert.deepEqual(repaired(world), []);
   }));
 
-test("deleted entries for remote hosts cause a repair only if they are wanted", () =>
+test("repairs deleted remote host entries only if they are in the desired state", () =>
   withNetwork(async (world) => {
     const bridge = `br-${world.controller.network("n1").id.slice(0, 12)}`;
     world.hand.deleteLink(bridge);
-    // No network has such entries yet, so the bridge stands for one that is wanted.
+    // No network has remote host entries yet, so the bridge stands in for a desired entry.
     for (const [entry, repairs] of [
       [neighbourIdentity(hostNetns, bridge, parseAddress("10.0.0.9")), 0],
       [linkIdentity(hostNetns, bridge), 1],
@@ -101,7 +101,7 @@ test("deleted entries for remote hosts cause a repair only if they are wanted", 
     }
   }));
 
-test("changes in quick succession cause one repair, and repeated conflicts over rules delay it up to half a second", () =>
+test("coalesces rapid changes into one repair and backs off to 500 ms on repeated rule conflicts", () =>
   withNetwork(async (world) => {
     const before = world.clock.sleeps.length;
     for (let round = 0; round < 9; round++) {
@@ -114,7 +114,7 @@ test("changes in quick succession cause one repair, and repeated conflicts over 
     assert.deepEqual(waits, [50, 100, 200, 400, 500, 500, 500, 500, 500]);
   }));
 
-test("repeated conflicts over links delay their repair more and more, but not the repair of rules", () =>
+test("backs off on repeated link conflicts without delaying rule repairs", () =>
   withNetwork(async (world) => {
     const bridge = () => `br-${world.controller.network("n1").id.slice(0, 12)}`;
     const before = world.clock.sleeps.length;
@@ -132,7 +132,7 @@ test("repeated conflicts over links delay their repair more and more, but not th
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
-test("after a slow repair, the next one waits four times as long as it took", () =>
+test("waits four times the duration of a slow repair before the next one", () =>
   withNetwork(async (world) => {
     const bridge = `br-${world.controller.network("n1").id.slice(0, 12)}`;
     const { kernel } = world.bare;
@@ -149,7 +149,7 @@ test("after a slow repair, the next one waits four times as long as it took", ()
     assert.equal(Math.floor((world.clock.sleeps.at(-1) ?? 0) / 1000), 4);
   }));
 
-test("changes during the opening of a controller are processed after the host was restored", () =>
+test("defers changes seen during controller startup until the host is restored", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const follow = facts.followHost.bind(facts);
@@ -164,7 +164,7 @@ test("changes during the opening of a controller are processed after the host wa
     assert.deepEqual(world.events.slice(events), []);
   }));
 
-test("a new firewall gets an accept rule while there is a network, and none when the last network is gone", () =>
+test("adds an accept rule to a new firewall and removes it with the last network", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
@@ -192,7 +192,7 @@ test("a new firewall gets an accept rule while there is a network, and none when
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
-test("an accept rule that another firewall does not let weft remove is removed later", async () => {
+test("retries removing an accept rule that another firewall had locked", async () => {
   let isLocked = false;
   const locked = (kernel: Kernel): Kernel => ({
     read: (query) => kernel.read(query),
@@ -224,7 +224,7 @@ test("an accept rule that another firewall does not let weft remove is removed l
   await withTwin(work, { selfRepair: true, kernel: locked });
 });
 
-test("the end of the notifications is reported as an event", () =>
+test("emits an event when host change notifications stop", () =>
   withNetwork(async (world) => {
     const error = new Error("no more");
     // The type requires a WeftError, but any error will do here.
@@ -232,7 +232,7 @@ test("the end of the notifications is reported as an event", () =>
     assert.ok(world.events.some((event) => event.event === "follow-failed" && event.error === error));
   }));
 
-test("weft follows the host's uplink bridges only while a firewall needs its mark", () =>
+test("tracks the host's uplink bridges only while a firewall needs weft's packet mark", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const uplinks = () =>

@@ -3,7 +3,7 @@ import { bridgeOption } from "../../../src/drivers/index.ts";
 import type { World } from "../world.ts";
 import { type Case, eachFault, inMemory, onLinux, repair, restart } from "./cut-off.ts";
 
-/** An existing link, which is down, and becomes a port of the network's bridge. */
+/** An existing link, initially down, that is attached to the network's bridge. */
 const parent = "eth2";
 
 async function make({ controller }: World): Promise<void> {
@@ -32,16 +32,16 @@ const actions: Readonly<Record<string, Omit<Case, "inWorld" | "part">>> = {
 for (const [name, action] of Object.entries(actions)) {
   for (const [where, inWorld] of Object.entries({ "in memory": inMemory, Linux: onLinux })) {
     for (const kind of ["crash before", "crash after"] as const)
-      test(`${name}: the next start repairs a ${kind} any operation of the kernel (${where})`, async () => {
+      test(`${name}: recovers on restart from a ${kind} any kernel operation (${where})`, async () => {
         await eachFault({ ...action, inWorld, part: "kernel" }, kind, restart);
       });
   }
   for (const kind of ["crash before", "crash after"] as const)
-    test(`${name}: the next start repairs a ${kind} any transaction`, async () => {
+    test(`${name}: recovers on restart from a ${kind} any transaction`, async () => {
       await eachFault({ ...action, inWorld: inMemory, part: "store" }, kind, restart);
     });
   for (const part of ["kernel", "store"] as const)
-    test(`${name}: repair() completes it after an error in any operation of the ${part}`, async () => {
+    test(`${name}: repair() recovers from an error in any ${part} operation`, async () => {
       await eachFault({ ...action, inWorld: inMemory, part }, "refused", repair);
     });
 }

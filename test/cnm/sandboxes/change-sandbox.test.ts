@@ -4,7 +4,7 @@ import { type World, withTwin } from "../world.ts";
 
 const published = ({ held }: World) => JSON.stringify(held.all.filter(({ type }) => type === "dns-name"));
 
-test("a renamed sandbox has its new name everywhere, and frees the former one", () =>
+test("renaming a sandbox updates the name everywhere and releases the old one", () =>
   withTwin(async (world) => {
     const { controller } = world;
     const endpoints = [{ network: await controller.createNetwork("bridge", "app") }];
@@ -19,7 +19,7 @@ test("a renamed sandbox has its new name everywhere, and frees the former one", 
     assert.equal((await world.kill()).network("app").endpoint("site").record().join?.sandbox, sandbox.id);
   }));
 
-test("a rename that fails changes nothing, and takes no name", () =>
+test("a failed rename changes nothing and does not reserve the new name", () =>
   withTwin(async (world) => {
     const { controller } = world;
     const [app, back] = [

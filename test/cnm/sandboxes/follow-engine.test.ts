@@ -15,9 +15,9 @@ const subnets = [
   { subnet: "fd66::/64", gateway: "fd66::1" },
 ];
 
-/** Does by hand what Docker does with a container's namespace and link. */
+/** Mimics how Docker sets up a container's namespace and link. */
 class HandEngine {
-  /** The path of the container's namespace. It is not there at first. */
+  /** Path to the container's namespace. Initially it does not exist. */
   readonly path: string;
   readonly box: TestNetns;
   readonly #world: World;
@@ -88,7 +88,7 @@ function withEngine(work: (world: World, engine: HandEngine) => Promise<void>): 
 }
 
 for (const driver of ["bridge", "macvlan"])
-  test(`weft and an engine share the work on a ${driver} link, and no step looks like drift`, () =>
+  test(`reports no drift at any step of handing a ${driver} link over to a container engine`, () =>
     withEngine(async (world, engine) => {
       const { box } = engine;
       world.hand.addUplink("lan0");
@@ -157,7 +157,7 @@ for (const [what, ipv6Route, ipv6] of [
       assert.equal(engine.box.exec("ip", "-6", "route", "show", "default"), "");
     }));
 
-test("a task gets its VIPs with its namespace, and its rules for the routing mesh with its interface", () =>
+test("installs a task's VIPs once its namespace exists, and mesh rules once its interface does", () =>
   withEngine(async (world, engine) => {
     const { controller } = world;
     const network = await controller.createNetwork("bridge", "app", { ipv6: true, ipam: { subnets } });
@@ -181,7 +181,7 @@ test("a task gets its VIPs with its namespace, and its rules for the routing mes
     assert.deepEqual(world.events, []);
   }));
 
-test("a container that leaves its last network can join the next one at once", () =>
+test("a container can join a network immediately after leaving its last one", () =>
   withEngine(async (world, engine) => {
     const network = await world.controller.createNetwork("bridge", "app");
     engine.createNetns();
@@ -197,7 +197,7 @@ test("a container that leaves its last network can join the next one at once", (
     );
   }));
 
-test("a sandbox takes all its links by a handover, or none", () =>
+test("rejects mixing engine-managed and weft-managed links in one sandbox", () =>
   withTwin(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");
     const engines = await controller.createSandbox("web", { netnsPath: "/run/later", handover: true });

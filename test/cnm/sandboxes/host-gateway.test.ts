@@ -10,7 +10,7 @@ const hostsOf = async ({ controller }: World) => {
   return sandbox.info().extraHosts.map(({ name, address }) => `${name} ${address}`);
 };
 
-onBoth("host-gateway stands for the gateway addresses of the network bridge", async (world) => {
+onBoth("host-gateway resolves to the default bridge's gateway addresses", async (world) => {
   await world.controller.ensurePredefined({
     bridge: { bip: "10.5.0.1/24", bip6: "fd05::1/64", ipv6: true, "default-gateway": "10.5.0.9" },
   });
@@ -27,7 +27,7 @@ onBoth(
   { hostGatewayAddresses: [parseAddress("192.0.2.1")] },
 );
 
-test("a sysctl that the kernel does not have is refused, and nothing remains", () =>
+test("rejects an unknown sysctl and leaves nothing behind", () =>
   withLinux(async (world) => {
     await assert.rejects(
       world.controller.createSandbox("c1", { sysctls: { "net.ipv4.no_such_thing": "1" } }),

@@ -16,9 +16,9 @@ import { endpointRecord, networkRecord } from "../samples.ts";
 const network = driverNetwork(networkRecord("net"));
 const endpoint = driverEndpoint(endpointRecord("net", "web"));
 const unplannable = { code: "FEATURE_MISSING" };
-const forbidden = () => assert.fail("a dry run has called it");
+const forbidden = () => assert.fail("must not be called in a dry run");
 
-test("a view replaces members, also of a frozen object, and the other methods find their private fields", () => {
+test("overrides members of a frozen object without breaking access to private fields", () => {
   class Counter {
     readonly name: string = "real";
     readonly #count = 7;
@@ -32,7 +32,7 @@ test("a view replaces members, also of a frozen object, and the other methods fi
   assert.deepEqual([view.name, view.count()], ["view", 7]);
 });
 
-test("a driver in a dry run has the real driver's plans, and changes nothing", async () => {
+test("a dry-run driver produces the real driver's plans with no side effects", async () => {
   const real = new OverlayDriver(plainHost, {
     ...overlayFacts(),
     joinNetwork: forbidden,
@@ -49,7 +49,7 @@ test("a driver in a dry run has the real driver's plans, and changes nothing", a
   await cluster.leaveMesh(network);
 });
 
-test("a dry run neither takes nor releases addresses of an IPAM driver or of the cluster", async () => {
+test("a dry run never allocates or releases IPAM or cluster addresses", async () => {
   const real = { ...asIpamDriver(new NullAllocator()), releasePool: forbidden, releaseAddress: forbidden };
   const ipam = dryRunIpamDriver(real);
   await assert.rejects(
@@ -65,7 +65,7 @@ test("a dry run neither takes nor releases addresses of an IPAM driver or of the
   await overlay.leaveNetwork(network, endpoint.id);
 });
 
-test("the facts of a dry run send no probes, and neither follow nor close the real host", async () => {
+test("dry-run host facts never probe, watch or close the real host", async () => {
   const real = withOverrides(new FixedFacts(), {
     heldAddresses: forbidden,
     guardAddresses: forbidden,

@@ -11,19 +11,19 @@ import {
 } from "../../../src/kernel/index.ts";
 import { FixedFacts } from "../../facts/fixed-facts.ts";
 
-/** A kernel in memory with a lookup for links. */
+/** An in-memory kernel that can look up links by name. */
 export class TwinKernel extends MemoryKernel {
-  /** Returns the host's link with this name, whoever created it. */
+  /** Returns the named host link, regardless of who created it. */
   hostLink(name: string): KernelObject | undefined {
     const identity = linkIdentity(hostNetns, name);
     return this.all().find(({ object }) => identityOf(object) === identity)?.object;
   }
 }
 
-/** The MAC address of all links in memory. */
+/** The MAC address shared by all in-memory links. */
 const twinMac = parseMac("02:00:00:00:00:fe");
 
-/** Every host has lo, but the kernel in memory does not contain it. */
+/** Every host has lo, but the in-memory kernel does not model it. */
 const loopback: HostLink = {
   name: "lo",
   kind: "device",
@@ -34,11 +34,11 @@ const loopback: HostLink = {
   ours: false,
 };
 
-/** Facts about a host in memory. */
+/** Host facts backed by the in-memory kernel. */
 export class TwinFacts extends FixedFacts {
-  /** VLAN links of the administrator, by name. */
+  /** Administrator-created VLAN links, by name. */
   readonly vlans = new Map<string, HostVlan>();
-  /** Alternative names of links, as systemd sets them, with the links' names. */
+  /** Maps interface altnames, as set by systemd, to primary names. */
   readonly altnames = new Map<string, string>();
   readonly #kernel: TwinKernel;
 
@@ -54,7 +54,7 @@ export class TwinFacts extends FixedFacts {
     return link.spec.type === "adopted" ? (this.links.get(name) ?? "bridge") : link.spec.type;
   }
 
-  /** Also reports the addresses of the host's own links, as a real host does. */
+  /** Includes addresses assigned to the local link, as a real host would. */
   override async heldAddresses(link: string, question: AddressProbe): Promise<readonly HeldAddress[]> {
     const answered = await super.heldAddresses(link, question);
     const own = this.#kernel.all().flatMap(({ object }) => {

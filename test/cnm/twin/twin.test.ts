@@ -25,8 +25,8 @@ function recording(done: Operation[]): WorldOptions {
 type Step = Pick<TwinStep, "step" | "identity" | "object" | "former">;
 
 /**
- * Returns steps as sorted lines with ids and MAC addresses replaced, because those and the order of background work
- * differ between runs.
+ * Formats steps as sorted lines with IDs and MAC addresses masked, since those values and the order of
+ * background work vary between runs.
  */
 function texts(steps: readonly Step[], controller: Controller): readonly string[] {
   const names: (readonly [id: string, name: string])[] = [];
@@ -82,7 +82,7 @@ const groups: readonly ((controller: Controller) => Promise<unknown>)[] = [
 const done: Operation[] = [];
 
 onBoth(
-  "a dry run changes nothing, and its steps are those of the real run",
+  "a dry run changes nothing and reports the same steps as the real run",
   async (world) => {
     world.hand.addBridge("mine0");
     for (const [i, group] of groups.entries()) {
@@ -108,7 +108,7 @@ onBoth(
   recording(done),
 );
 
-test("a dry run knows the ports and addresses that are in use on the host", () =>
+test("a dry run detects ports and addresses in use on the host", () =>
   withLinux(async (world) => {
     world.hand.takePort(8080);
     await world.controller.ensurePredefined({ bridge: {} });
@@ -134,7 +134,7 @@ function onBridge(controller: Controller, ports: readonly string[]) {
   return { ports, endpoints: [{ network: controller.network("bridge") }] };
 }
 
-test("a closed controller refuses dry runs", () =>
+test("a closed controller rejects dry runs", () =>
   withLinux(async (world: World) => {
     await world.controller.close();
     await assert.rejects(world.controller.twin(), { code: "CONTROLLER_CLOSED" });

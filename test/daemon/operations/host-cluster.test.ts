@@ -10,7 +10,7 @@ import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryCluster, MemoryHost } from "../../cluster/node/memory-cluster.ts";
 import { front, ServiceScene } from "../../cluster/node/service-scene.ts";
 
-test("of two clients that create a cluster, one succeeds, also after a crash while there was half a cluster", async () => {
+test("exactly one of two concurrent cluster inits succeeds, even after a crash mid-init", async () => {
   const cluster = new MemoryCluster("two clients");
   const host = new MemoryHost(cluster, 1);
   cluster.hosts.push(host);
@@ -28,7 +28,7 @@ test("of two clients that create a cluster, one succeeds, also after a crash whi
   await host.kill();
 });
 
-test("node ls and doctor name a node whose move holds up a new CA, and say how to confirm it", async () => {
+test("node ls and doctor report an address change that blocks CA rotation, and how to confirm it", async () => {
   const scene = await ServiceScene.create(2);
   const { cluster, manager } = scene;
   const { node } = scene.host(1);
@@ -58,7 +58,7 @@ test("node ls and doctor name a node whose move holds up a new CA, and say how t
   assert.deepEqual(await findings(), [waits]);
 });
 
-test("a new cluster takes Docker's address with a port, a lifetime of certificates, and an availability", async () => {
+test("cluster init accepts Docker's host:port advertise address, certificate expiry and availability", async () => {
   const cluster = new MemoryCluster("options of Docker");
   const host = new MemoryHost(cluster, 1);
   cluster.hosts.push(host);
@@ -74,7 +74,7 @@ test("a new cluster takes Docker's address with a port, a lifetime of certificat
   await host.kill();
 });
 
-test("a host whose link is too narrow for a network is warned when it joins", async () => {
+test("warns on join if the host's MTU is too small for a network", async () => {
   const scene = await ServiceScene.create(1);
   const { cluster } = scene;
   const manager = new HostCluster(scene.host(1).node);
@@ -107,7 +107,7 @@ test("a host whose link is too narrow for a network is warned when it joins", as
   }
 });
 
-test("a manager without a quorum says that the status of each node may be old", async () => {
+test("a manager without quorum warns that node status may be stale", async () => {
   const scene = await ServiceScene.create(3, 3);
   const operations = new HostCluster(scene.host(1).node);
   const doubted = async () =>
@@ -118,7 +118,7 @@ test("a manager without a quorum says that the status of each node may be old", 
   assert.equal(await doubted(), 3);
 });
 
-test("each node is an accepted member, because a valid token admits it at once", async () => {
+test("reports every node's membership as accepted, since a valid token needs no approval", async () => {
   const operations = new HostCluster((await ServiceScene.create(2)).host(1).node);
   assert.equal((await operations.nodes({ membership: ["accepted"] })).length, 2);
   assert.deepEqual(await operations.nodes({ membership: ["pending"] }), []);

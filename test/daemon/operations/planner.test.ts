@@ -12,7 +12,7 @@ import {
 } from "../../containers/container-fixture.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 
-/** A clock on which every wait ends at once. */
+/** A clock whose sleeps return immediately. */
 class HastyClock extends TestClock {
   override sleep(): Promise<void> {
     return Promise.resolve();
@@ -41,7 +41,7 @@ function partsOf(fixture: ContainerFixture): PlannerInit {
   };
 }
 
-containerTest("a plan contains only the request, not restarts that are due", async (fixture) => {
+containerTest("a dry run plans only the request, not pending restarts", async (fixture) => {
   await fixture.manager.createContainer(withCommand("flaky", { RestartPolicy: { Name: "always" } }), {
     start: true,
   });
@@ -57,7 +57,7 @@ containerTest("a plan contains only the request, not restarts that are due", asy
   assert.equal(fixture.commands.running.size, 0);
 });
 
-containerTest("a plan refuses to create an overlay network", async (fixture) => {
+containerTest("a dry run cannot create an overlay network", async (fixture) => {
   const Body = { Name: "app", Driver: "overlay" };
   const { Response } = await planRequest(partsOf(fixture), { Method: "POST", Path: "/v1/networks", Body });
   assert.deepEqual(Response, {

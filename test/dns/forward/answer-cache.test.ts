@@ -18,7 +18,7 @@ function answer(lifeSeconds: number, answers = 1, bytes = 100): LookupResult {
   };
 }
 
-test("results are cached for their lifetime, within the limits", () => {
+test("caches results for their TTL, up to a maximum", () => {
   const table: readonly (readonly [result: LookupResult, seconds: number])[] = [
     [answer(60), 60],
     [answer(0), 0],
@@ -40,7 +40,7 @@ test("results are cached for their lifetime, within the limits", () => {
   }
 });
 
-test("a new result replaces the old one, and clear removes all", () => {
+test("put replaces an existing entry, and clear empties the cache", () => {
   const cache = new AnswerCache();
   cache.put("a", answer(60), 0, "one");
   const { bytes } = cache.size;
@@ -52,7 +52,7 @@ test("a new result replaces the old one, and clear removes all", () => {
   assert.deepEqual(cache.size, { entries: 0, bytes: 0 });
 });
 
-test("the least recently used result is dropped first", () => {
+test("evicts the least recently used entry first", () => {
   const cache = new AnswerCache({ entries: 3, bytes: 1 << 20 });
   for (const key of ["a", "b", "c"]) cache.put(key, answer(60), 0, "one");
   cache.get("a", 1, "one");
@@ -61,7 +61,7 @@ test("the least recently used result is dropped first", () => {
   assert.deepEqual(kept, ["a", "c", "d"]);
 });
 
-test("the cache never exceeds its limits, and its size is correct", () => {
+test("the cache stays within its limits and tracks its size accurately", () => {
   const step = fc.record({
     key: fc.nat(30),
     life: fc.nat(3),
@@ -90,7 +90,7 @@ test("the cache never exceeds its limits, and its size is correct", () => {
   );
 });
 
-test("an owner with many results displaces only its own", () => {
+test("a client that floods the cache evicts only its own entries", () => {
   for (const limits of [
     { entries: 100, bytes: 1 << 20 },
     { entries: 10_000, bytes: 100_000 },
@@ -107,7 +107,7 @@ test("an owner with many results displaces only its own", () => {
   }
 });
 
-test("results of removed owners are dropped first, unless another owner uses them", () => {
+test("evicts a removed owner's entries first, unless another owner uses them", () => {
   const cache = new AnswerCache<string>({ entries: 4, bytes: 1 << 20 });
   for (const key of ["a", "b"]) cache.put(key, answer(60), 0, "gone");
   for (const key of ["c", "d"]) cache.put(key, answer(60), 0, "here");
@@ -116,9 +116,13 @@ test("results of removed owners are dropped first, unless another owner uses the
   assert.notEqual(cache.get("b", 1, "other"), undefined);
   const kept = (...keys: readonly string[]) => keys.filter((key) => cache.get(key, 2, "other") !== undefined);
   cache.put("e", answer(60), 1, "here");
-  assert.deepEqual(kept("b", "c", "d", "e"), ["b", "c", "d", "e"], "a went");
+  assert.deepEqual(kept("b", "c", "d", "e"), ["b", "c", "d", "e"], "entry a is evicted");
   cache.put("f", answer(60), 2, "here");
-  assert.deepEqual(kept("b", "c", "d", "e", "f"), ["b", "d", "e", "f"], "the oldest of whom has most went");
+  assert.deepEqual(
+    kept("b", "c", "d", "e", "f"),
+    ["b", "d", "e", "f"],
+    "the largest owner's oldest entry is evicted",
+  );
   assert.equal(cache.get("b", 60_000, "other"), undefined);
 });
 

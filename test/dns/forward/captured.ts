@@ -1,6 +1,6 @@
 import { readFixture } from "../../fixture-file.ts";
 
-/** A query and the answer of a real server. */
+/** A query and the response captured from a real server. */
 export interface Captured {
   readonly server: string;
   readonly what: string;
@@ -16,7 +16,7 @@ interface Written {
   readonly reply: string;
 }
 
-/** Answers of nsd, which serves the zone, and of unbound, which asks nsd. See test/fixtures/capture-dns.mjs. */
+/** Responses captured from nsd (authoritative) and unbound by test/fixtures/capture-dns.mjs. */
 export function captured(): readonly Captured[] {
   return ["nsd", "unbound"].flatMap((server) => {
     const written = JSON.parse(readFixture(`dns/${server}.json`)) as readonly Written[]; // written by capture-dns.mjs

@@ -7,7 +7,7 @@ import { upstreamQuestion } from "../../../src/dns/forward/upstream-question.ts"
 import { decodeResponse, opt, queryFor } from "../samples.ts";
 import { aRecords, asking, type ResponseParts, responseTo, soaRecord } from "./upstream-samples.ts";
 
-/** Returns the parsed answer of an upstream server to a query for `name`. */
+/** Builds a parsed upstream response to a query for `name`. */
 function said(name: string, parts: ResponseParts, type: RecordType = "A"): UpstreamAnswer {
   const query = queryFor(name, type);
   const reply = readUpstreamReply(responseTo(query, parts), upstreamQuestion(asking(query)), 4711);
@@ -22,7 +22,7 @@ function given(answer: UpstreamAnswer, name: string, more: Packet = {}, age = 0,
   return decodeResponse(message);
 }
 
-test("the id, spelling, RD and CD are the client's, the code and the records the server's", () => {
+test("takes the ID, name case, RD and CD from the query, and the rcode and records from upstream", () => {
   const answer = said("web.example.org", {
     rcode: 0,
     flags: 0x0400,
@@ -70,7 +70,7 @@ test("AD is set only if the client asked for it", () => {
   for (const [answer, more, ad] of table) assert.equal(given(answer, "web", more).flag_ad, ad);
 });
 
-test("the OPT record answers the client's, not the server's", () => {
+test("bases the OPT record on the client's query, not the upstream response", () => {
   const answer = said("web", { answers: aRecords("web", 60, "192.0.2.1") });
   assert.equal(given(answer, "web").additionals?.length, 0);
   const [record] = given(answer, "web", opt(4096, { flags: 0x8000 })).additionals ?? [];
@@ -78,7 +78,7 @@ test("the OPT record answers the client's, not the server's", () => {
   assert.equal(record?.type === "OPT" && record.flag_do, true);
 });
 
-test("records that do not fit are removed from the end, and TC is set if answers are missing", () => {
+test("drops trailing records that do not fit, and sets TC if answers were dropped", () => {
   const many = (count: number, name = "web") =>
     aRecords(name, 60, ...Array.from({ length: count }, (_, i) => `192.0.2.${i}`));
   const a = 19; // 5 bytes for the name, 10 fixed bytes, 4 bytes of data
@@ -97,7 +97,7 @@ test("records that do not fit are removed from the end, and TC is set if answers
     ],
     ["without authority", { answers: many(24), authorities: many(8) }, [24, 0, 0], false],
     ["without some answers", { answers: many(40) }, [Math.floor((512 - 21) / a), 0, 0], true],
-    ["without the only thing said", { rcode: 3, authorities: many(40) }, [0, 0, 0], true],
+    ["without the only section", { rcode: 3, authorities: many(40) }, [0, 0, 0], true],
   ];
   for (const [why, parts, sections, truncated] of table) {
     const response = given(said("web", parts), "web");

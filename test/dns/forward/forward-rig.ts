@@ -6,7 +6,7 @@ import { decodeResponse, idOf, queryFor } from "../samples.ts";
 import { ManualSockets, servers } from "./manual-sockets.ts";
 import { asking } from "./upstream-samples.ts";
 
-/** The sandbox of a {@link ForwardRig}. */
+/** The default sandbox ID used by {@link ForwardRig}. */
 export const sandbox = idOf(101);
 
 /** A forwarder with sockets and timers that the test controls. */
@@ -16,7 +16,7 @@ export class ForwardRig {
   readonly counters = newCounters();
   readonly forwarder: Forwarder;
 
-  /** `addresses` are the upstream servers of {@link sandbox}. */
+  /** `addresses` are the upstream servers for {@link sandbox}. */
   constructor(addresses: readonly string[], limits: Partial<ForwardLimits> = {}) {
     this.forwarder = new Forwarder({
       sockets: this.sockets,
@@ -29,12 +29,12 @@ export class ForwardRig {
     this.forwarder.set(sandbox, { servers: servers(...addresses) });
   }
 
-  /** Forwards a query of the sandbox `who`. Returns the encoded answer. */
+  /** Forwards a query from sandbox `who` and returns the raw response. */
   async raw(query: Uint8Array, transport: "udp" | "tcp" = "udp", who: Id = sandbox) {
     return this.forwarder.upstreamsOf(who)?.({ query: asking(query), transport });
   }
 
-  /** Forwards a query of the sandbox `who`. Returns the decoded answer. */
+  /** Forwards a query from sandbox `who` and returns the decoded response. */
   async ask(
     query: Uint8Array = queryFor("www.example.org"),
     transport: "udp" | "tcp" = "udp",

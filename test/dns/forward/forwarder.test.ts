@@ -11,7 +11,7 @@ const a = "10.0.0.1";
 const found = { answers: aRecords("www.example.org", 60, "192.0.2.1") };
 const query = queryFor("www.example.org");
 
-test("a forwarded query has weft's EDNS size, a name in lower case, and the client's RD, CD and DO flags", () => {
+test("forwards queries with weft's EDNS size, a lowercase name and the client's RD, CD and DO flags", () => {
   const { sockets, forwarder } = new ForwardRig([a]);
   const forward = forwarder.upstreamsOf(sandbox);
   void forward?.({
@@ -32,7 +32,7 @@ test("a forwarded query has weft's EDNS size, a name in lower case, and the clie
   forwarder.close();
 });
 
-test("identical queries share one lookup, and each gets its own answer", async () => {
+test("deduplicates identical queries but responds to each one individually", async () => {
   const rig = new ForwardRig([a]);
   rig.forwarder.set(neighbour, { servers: servers(a) });
   const replies = [
@@ -57,7 +57,7 @@ test("identical queries share one lookup, and each gets its own answer", async (
   assert.deepEqual([forwarded, deduplicated, upstreamQueries, cacheHits], [3, 2, 1, 0]);
 });
 
-test("a waiting query does not depend on the memory of its message", async () => {
+test("a pending query survives reuse of its receive buffer", async () => {
   const rig = new ForwardRig([a]);
   const message = queryFor("wWw.example.org");
   const reply = rig.ask(message);
@@ -66,7 +66,7 @@ test("a waiting query does not depend on the memory of its message", async () =>
   assert.equal((await reply).questions?.[0]?.name, "wWw.example.org");
 });
 
-test("cached answers have decreasing TTLs and expire", async () => {
+test("cached answers count down their TTLs and expire", async () => {
   const rig = new ForwardRig([a]);
   const first = rig.ask();
   rig.sockets.last.answer(found);
@@ -74,7 +74,7 @@ test("cached answers have decreasing TTLs and expire", async () => {
   rig.timers.advance(20_999);
   const upstreams = rig.forwarder.upstreamsOf(sandbox);
   const reply = upstreams?.({ query: asking(query), transport: "udp" });
-  assert.ok(reply instanceof Uint8Array, "no turn of the event loop");
+  assert.ok(reply instanceof Uint8Array, "cache hits are synchronous");
   const [record] = decodeResponse(reply).answers ?? [];
   assert.equal(record !== undefined && "ttl" in record ? record.ttl : 0, 40);
   assert.deepEqual([rig.counters.cacheHits, rig.sockets.sent.length], [1, 1]);
@@ -89,7 +89,7 @@ test("cached answers have decreasing TTLs and expire", async () => {
   rig.forwarder.close();
 });
 
-test("negative answers are cached for the time in the SOA record", async () => {
+test("caches negative answers for the SOA minimum TTL", async () => {
   const rig = new ForwardRig([a]);
   const first = rig.ask();
   rig.sockets.last.answer({ rcode: 3, authorities: [soaRecord("example.org", 60, 30)] });
@@ -103,7 +103,7 @@ test("negative answers are cached for the time in the SOA record", async () => {
   rig.forwarder.close();
 });
 
-test("failures are cached for a second, except those of this host", async () => {
+test("caches upstream failures for one second but never local errors", async () => {
   const rig = new ForwardRig([a]);
   const first = rig.ask();
   rig.sockets.last.answer({ rcode: 2 });
@@ -123,7 +123,7 @@ test("failures are cached for a second, except those of this host", async () => 
   rig.forwarder.close();
 });
 
-test("a truncated answer is requested over TCP, and the full answer is cached", async () => {
+test("retries a truncated response over TCP and caches the full answer", async () => {
   const rig = new ForwardRig([a]);
   const reply = rig.ask(queryFor("www.example.org", "A", opt(4096)));
   rig.sockets.last.answer({ flags: 0x0200 });
@@ -136,7 +136,7 @@ test("a truncated answer is requested over TCP, and the full answer is cached", 
   assert.equal((await rig.ask(query, "tcp")).answers?.length, 60);
 });
 
-test("if TCP fails, the client gets the truncated answer, which is not cached", async () => {
+test("returns the truncated response without caching it if the TCP retry fails", async () => {
   const rig = new ForwardRig([a]);
   for (const fail of ["refused", "no socket"]) {
     const reply = rig.ask();
@@ -149,7 +149,7 @@ test("if TCP fails, the client gets the truncated answer, which is not cached", 
   assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");
 });
 
-test("forged answers are ignored, and many of them cause a query over TCP", async () => {
+test("ignores spoofed responses and switches to TCP after too many", async () => {
   const rig = new ForwardRig([a]);
   const reply = rig.ask();
   const sent = rig.sockets.last;
@@ -165,7 +165,7 @@ test("forged answers are ignored, and many of them cause a query over TCP", asyn
   assert.deepEqual(dataOf(await reply), ["192.0.2.1"]);
 });
 
-test("a server that does not support EDNS gets queries without it for a while", async () => {
+test("temporarily disables EDNS for an upstream that does not support it", async () => {
   const rig = new ForwardRig([a]);
   const hasOpt = () => (decodeResponse(rig.sockets.last.query).additionals?.length ?? 0) > 0;
   const first = rig.ask();
@@ -188,7 +188,7 @@ test("a server that does not support EDNS gets queries without it for a while", 
   dropping.forwarder.close();
 });
 
-test("new servers are used for new queries, and running lookups continue", async () => {
+test("changing upstreams affects new queries while in-flight lookups complete", async () => {
   const rig = new ForwardRig([a]);
   const before = rig.ask();
   rig.forwarder.set(sandbox, { servers: servers("10.0.0.9") });
@@ -197,7 +197,7 @@ test("new servers are used for new queries, and running lookups continue", async
   rig.sockets.sent[0]?.answer(found);
   rig.sockets.sent[1]?.answer({ answers: aRecords("www.example.org", 60, "192.0.2.9") });
   assert.deepEqual([dataOf(await before), dataOf(await after)], [["192.0.2.1"], ["192.0.2.9"]]);
-  assert.deepEqual(dataOf(await rig.ask()), ["192.0.2.9"], "the old servers' answer is not given");
+  assert.deepEqual(dataOf(await rig.ask()), ["192.0.2.9"], "the old upstream's answer is not reused");
   assert.deepEqual(
     rig.forwarder.stats().upstreams.map(({ address }) => address),
     ["10.0.0.9"],
@@ -207,7 +207,7 @@ test("new servers are used for new queries, and running lookups continue", async
   assert.deepEqual(rig.forwarder.stats().upstreams, []);
 });
 
-test("removing a sandbox cancels the lookups for which only it waits", async () => {
+test("removing a sandbox cancels its lookups unless another sandbox shares them", async () => {
   const rig = new ForwardRig([a]);
   rig.forwarder.set(neighbour, { servers: servers(a) });
   const alone = rig.raw(queryFor("alone.example.org"));
@@ -226,7 +226,7 @@ test("removing a sandbox cancels the lookups for which only it waits", async () 
   assert.equal(rig.forwarder.upstreamsOf(neighbour), undefined);
 });
 
-test("queries beyond the limit of a sandbox get SERVFAIL at once, and others are served", async () => {
+test("returns SERVFAIL immediately to a sandbox over its limit while still serving others", async () => {
   const rig = new ForwardRig([a], { lookups: 64, waiting: 1000, sockets: 500 });
   rig.forwarder.set(neighbour, { servers: servers(a) });
   const flood = Array.from({ length: 100 }, (_, i) => rig.ask(queryFor(`n${i}.example.org`)));
@@ -243,7 +243,7 @@ test("queries beyond the limit of a sandbox get SERVFAIL at once, and others are
   assert.equal((await later).rcode, "NOERROR");
 });
 
-test("an answer is cached for at most an hour, and for five minutes if an alias has no record of the type", async () => {
+test("caps cache TTLs at one hour, or five minutes for a CNAME that ends in NODATA", async () => {
   const day = 86_400;
   const cname: Answer = {
     type: "CNAME",
@@ -270,7 +270,7 @@ test("an answer is cached for at most an hour, and for five minutes if an alias 
   }
 });
 
-test("the number of queries that wait for one lookup is limited", async () => {
+test("limits the number of queries waiting on one lookup", async () => {
   const rig = new ForwardRig([a], { waiting: 20 });
   const replies = Array.from({ length: 30 }, () => rig.ask());
   rig.sockets.last.answer(found);
@@ -279,7 +279,7 @@ test("the number of queries that wait for one lookup is limited", async () => {
   assert.equal(rig.counters.limited, 20);
 });
 
-test("a silent server cannot use up all sockets", async () => {
+test("an unresponsive upstream cannot exhaust the socket pool", async () => {
   const rig = new ForwardRig([a], { sockets: 24 });
   rig.forwarder.set(neighbour, { servers: servers("10.0.0.2") });
   for (let i = 0; i < 30; i++) void rig.raw(queryFor(`n${i}.example.org`));
@@ -291,11 +291,11 @@ test("a silent server cannot use up all sockets", async () => {
   assert.equal(rig.sockets.open, 0);
 });
 
-test("a sandbox whose queries make a server silent cannot use up its sockets", async () => {
+test("one sandbox's unanswered queries cannot exhaust an upstream's sockets", async () => {
   const rig = new ForwardRig([a], { sockets: 24 });
   rig.forwarder.set(neighbour, { servers: servers(a) });
   for (let i = 0; i < 30; i++) void rig.raw(queryFor(`n${i}.example.org`));
-  rig.timers.advance(1500); // repeats the unanswered queries, within the limit
+  rig.timers.advance(1500); // retries stay within the limit
   assert.equal(rig.sockets.open, 8);
   const reply = rig.ask(query, "udp", neighbour);
   rig.sockets.last.answer(found);
@@ -303,7 +303,7 @@ test("a sandbox whose queries make a server silent cannot use up its sockets", a
   rig.forwarder.close();
 });
 
-test("a sandbox that queries many names displaces only its own cached answers", async () => {
+test("a sandbox that queries many names evicts only its own cache entries", async () => {
   const rig = new ForwardRig([a], { cache: { entries: 50, bytes: 1 << 20 } });
   rig.forwarder.set(neighbour, { servers: servers(a) });
   const first = rig.ask(query, "udp", neighbour);
@@ -320,7 +320,7 @@ test("a sandbox that queries many names displaces only its own cached answers", 
   assert.equal(rig.sockets.sent.length, before);
 });
 
-test("a TCP connection ends after too many invalid messages", async () => {
+test("closes an upstream TCP connection after too many invalid messages", async () => {
   const rig = new ForwardRig([a]);
   const reply = rig.ask();
   rig.sockets.last.answer({ flags: 0x0200 });
@@ -332,7 +332,7 @@ test("a TCP connection ends after too many invalid messages", async () => {
   assert.deepEqual([(await reply).flag_tc, rig.sockets.open, rig.timers.running], [true, 0, 0]);
 });
 
-test("zone transfers, TKEY and TSIG queries are refused", async () => {
+test("returns REFUSED for zone transfer, TKEY and TSIG queries", async () => {
   const rig = new ForwardRig([a]);
   for (const type of ["AXFR", "IXFR", "TKEY", "TSIG"] as const) {
     assert.equal((await rig.ask(queryFor("example.org", type))).rcode, "REFUSED", type);

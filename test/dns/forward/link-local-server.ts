@@ -1,7 +1,7 @@
 /**
- * A name server for namespaces.test.ts that listens on port 53 of all addresses. Its answers are too long for UDP. It
- * prints the transport of each query. It is a separate program because Node looks up the names of interfaces in the
- * network namespace of the process.
+ * A DNS server for namespaces.test.ts on [::]:53. It truncates every UDP response and prints each query's
+ * transport. It runs as a separate process because Node resolves interface names in the process's network
+ * namespace.
  */
 import { createSocket } from "node:dgram";
 import { createServer } from "node:net";

@@ -11,7 +11,7 @@ const other = { answers: aRecords("www.example.org", 60, "192.0.2.2") };
 const nothing = { rcode: 3, authorities: [soaRecord("example.org", 60, 60)] };
 const [a, b, c] = ["10.0.0.1", "10.0.0.2", "fd00::3"];
 
-test("only the first server is asked if it answers in time", async () => {
+test("queries only the first upstream if it responds in time", async () => {
   const { sockets, timers, ask } = rig(a, b);
   const reply = ask();
   assert.deepEqual(sockets.log, [`${a} udp`]);
@@ -20,7 +20,7 @@ test("only the first server is asked if it answers in time", async () => {
   assert.deepEqual([sockets.open, timers.running], [0, 0]);
 });
 
-test("the next server is asked at once if a server refuses or cannot be reached", async () => {
+test("fails over immediately if an upstream returns an error or is unreachable", async () => {
   const ways: readonly (readonly [why: string, fail: (first: SentQuery) => void])[] = [
     ["SERVFAIL", (first) => first.answer({ rcode: 2 })],
     ["REFUSED", (first) => first.answer({ rcode: 5 })],
@@ -45,7 +45,7 @@ test("the next server is asked at once if a server refuses or cannot be reached"
   assert.deepEqual([sockets.open, timers.running], [0, 0]);
 });
 
-/** A malformed response: its header counts a record that is missing. */
+/** Builds a malformed response whose header counts a record that is missing. */
 function sayingMoreThanItHas(query: Uint8Array): Buffer {
   const message = responseTo(query, {});
   message.writeUInt16BE(1, 6);
@@ -60,7 +60,7 @@ test("NXDOMAIN from the first server is final", async () => {
   assert.equal(sockets.sent.length, 1);
 });
 
-test("the result is the last refusal if all servers refuse, and SERVFAIL if none can be asked", async () => {
+test("returns the last error if all upstreams fail, or SERVFAIL if none is reachable", async () => {
   const { sockets, timers, ask } = rig(a, b);
   const reply = ask();
   sockets.last.answer({ rcode: 2 });
@@ -72,7 +72,7 @@ test("the result is the last refusal if all servers refuse, and SERVFAIL if none
   assert.deepEqual([sockets.open, timers.running, dead.timers.running], [0, 0, 0]);
 });
 
-test("the next server is also asked if a server is slow, and the first answer wins", async () => {
+test("races the next upstream against a slow one and uses the first answer", async () => {
   for (const winner of [0, 1]) {
     const { sockets, timers, ask } = rig(a, b);
     const reply = ask();
@@ -86,7 +86,7 @@ test("the next server is also asked if a server is slow, and the first answer wi
   }
 });
 
-test("a negative answer from a later server waits for the first server", async () => {
+test("holds a fallback upstream's negative answer until the primary responds or times out", async () => {
   const inTime = rig(a, b);
   const first = inTime.ask();
   inTime.timers.advance(400);
@@ -115,7 +115,7 @@ test("a negative answer from a later server waits for the first server", async (
   }
 });
 
-test("an alias without a record of the type counts as a negative answer", async () => {
+test("treats a CNAME with no record of the requested type as a negative answer", async () => {
   const { sockets, timers, ask } = rig(a, b);
   const alias: ResponseParts = {
     answers: [{ type: "CNAME", name: "www.example.org", ttl: 60, class: "IN", data: "v4only.example.org" }],
@@ -130,7 +130,7 @@ test("an alias without a record of the type counts as a negative answer", async 
   assert.deepEqual([sockets.open, timers.running], [0, 0]);
 });
 
-test("silent servers are asked again, and the lookup ends before the client gives up", async () => {
+test("retries unresponsive upstreams and gives up before the client times out", async () => {
   const { sockets, timers, counters, ask } = rig(a);
   const reply = ask();
   const when: number[] = [];
@@ -142,10 +142,10 @@ test("silent servers are asked again, and the lookup ends before the client give
   assert.equal((await reply).rcode, "SERVFAIL");
   assert.deepEqual([sockets.open, timers.running, counters.upstreamTimeouts], [0, 0, 2]);
   const ids = new Set(sockets.sent.map(({ query }) => Buffer.from(query).readUInt16BE(0)));
-  assert.ok(ids.size > 1, "each has an id of its own");
+  assert.ok(ids.size > 1, "each retry uses a new ID");
 });
 
-test("a late answer to an earlier query is accepted", async () => {
+test("accepts a late response to an earlier attempt", async () => {
   const { sockets, timers, ask } = rig(a);
   const reply = ask();
   timers.advance(1600);
@@ -153,7 +153,7 @@ test("a late answer to an earlier query is accepted", async () => {
   assert.deepEqual(dataOf(await reply), ["192.0.2.1"]);
 });
 
-test("the number of repeated queries is limited", async () => {
+test("limits the number of retries", async () => {
   const { sockets, timers, ask } = rig(a, b, c);
   const reply = ask();
   timers.advance(5000);

@@ -3,7 +3,7 @@ import type { UpstreamServer } from "../../../src/dns/index.ts";
 import { addresses } from "../samples.ts";
 import { type ResponseParts, responseTo } from "./upstream-samples.ts";
 
-/** A sent query. The test can answer it. */
+/** A captured upstream query that the test can respond to. */
 export class SentQuery {
   readonly server: string;
   readonly transport: "udp" | "tcp";
@@ -18,27 +18,26 @@ export class SentQuery {
     this.#events = events;
   }
 
-  /** Delivers any message. */
+  /** Delivers an arbitrary message on the query's socket. */
   deliver(message: Uint8Array): void {
     if (!this.closed) this.#events.message(message);
   }
 
-  /** Answers the query. */
   answer(parts: ResponseParts = {}): void {
     this.deliver(responseTo(this.query, parts));
   }
 
-  /** Makes the socket fail. */
+  /** Simulates a socket error. */
   fail(): void {
     if (!this.closed) this.#events.failed();
   }
 }
 
-/** Sockets that the test controls. */
+/** Fake upstream sockets driven by the test. */
 export class ManualSockets implements UpstreamSockets {
-  /** All queries in the order of sending. */
+  /** All queries, in the order they were sent. */
   readonly sent: SentQuery[] = [];
-  /** Servers to which no socket can be opened. */
+  /** Opening a socket to these servers throws ENETUNREACH. */
   readonly unreachable = new Set<string>();
 
   /** Number of open sockets. */
@@ -46,14 +45,13 @@ export class ManualSockets implements UpstreamSockets {
     return this.sent.filter(({ closed }) => !closed).length;
   }
 
-  /** The last query. */
   get last(): SentQuery {
     const last = this.sent.at(-1);
     if (last === undefined) throw new Error("nothing was sent");
     return last;
   }
 
-  /** All queries in the form "10.0.0.1 udp". */
+  /** All queries, formatted like "10.0.0.1 udp". */
   get log(): readonly string[] {
     return this.sent.map(({ server, transport }) => `${server} ${transport}`);
   }
@@ -78,7 +76,7 @@ export class ManualSockets implements UpstreamSockets {
   }
 }
 
-/** Returns servers with these addresses in the same network namespace. */
+/** Builds upstream servers for these addresses, all in one network namespace. */
 export function servers(...texts: readonly string[]): readonly UpstreamServer[] {
   return addresses(...texts).map((address) => ({ address, netns: "/host" }));
 }

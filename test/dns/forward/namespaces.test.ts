@@ -18,7 +18,7 @@ import { aRecords, responseTo } from "./upstream-samples.ts";
 const sandboxId = idOf(101);
 const port = 61_053;
 
-/** Returns a server that answers all queries with one address. */
+/** Returns a handler that answers every query with `address`. */
 const saying =
   (address: string): Answering =>
   (query) =>
@@ -28,7 +28,7 @@ function server(address: string, netns: TestNetns, zone?: string): UpstreamServe
   return { address: parseAddress(address), netns: netns.path, ...(zone === undefined ? {} : { zone }) };
 }
 
-/** Runs `use` with a host and a sandbox with a resolver. Checks that no descriptor leaks. */
+/** Runs `use` with a host and a sandbox resolver, and checks for file descriptor leaks. */
 async function withResolver(
   use: (parts: {
     readonly host: TestNetns;
@@ -65,9 +65,9 @@ async function withResolver(
 
 const query = queryFor("www.example.org");
 
-test("a server is asked from its own network namespace", async () => {
+test("queries each upstream from its configured network namespace", async () => {
   await withResolver(async ({ host, sandbox, service, forward, open }) => {
-    assert.equal((await askInside(sandbox, port, query)).rcode, "SERVFAIL", "nobody to ask");
+    assert.equal((await askInside(sandbox, port, query)).rcode, "SERVFAIL", "no upstreams configured");
     await open(host, "127.0.0.53", saying("192.0.2.1"));
     await open(sandbox, "127.0.0.53", saying("192.0.2.2"));
     await open(sandbox, "::1", saying("192.0.2.3"));
@@ -89,7 +89,7 @@ test("a server is asked from its own network namespace", async () => {
   });
 });
 
-test("a long answer is requested over TCP and cached", async () => {
+test("fetches a large answer over TCP and caches it", async () => {
   await withResolver(async ({ host, sandbox, service, forward, open }) => {
     const many = aRecords("www.example.org", 60, ...Array.from({ length: 70 }, (_, i) => `192.0.2.${i}`));
     const upstream = await open(host, "127.0.0.53", (asked, transport) =>
@@ -107,7 +107,7 @@ test("a long answer is requested over TCP and cached", async () => {
   });
 });
 
-test("the next server is asked if a port is closed or a network namespace is gone", async () => {
+test("fails over when an upstream's port is closed or its network namespace is gone", async () => {
   await withResolver(async ({ host, sandbox, forward, open }) => {
     await open(host, "127.0.0.53", saying("192.0.2.1"));
     const gone: UpstreamServer = { address: parseAddress("127.0.0.53"), netns: `${host.path}-gone` };
@@ -120,9 +120,10 @@ test("the next server is asked if a port is closed or a network namespace is gon
   });
 });
 
-test("a link-local server can be asked through its interface", async () => {
+test("reaches a link-local upstream through its interface", async () => {
   await withResolver(async ({ host, sandbox, forward }) => {
-    // No interface in the namespace of the resolver's thread has this index. Node would drop the answers, see pollSocket.
+    // Use an interface index that does not exist in the resolver thread's namespace, a case in which Node's
+    // own sockets drop the responses. See pollSocket.
     const peer = ["peer", "name", "up0", "netns", host.path];
     sandbox.exec("ip", "link", "add", "eth0", "index", "471147", "type", "veth", ...peer);
     for (const [netns, link, address] of [
@@ -161,9 +162,9 @@ test("stopping a sandbox cancels its lookups and closes their sockets", async ()
     const client = openUdpTo(sandbox.path, { address: parseAddress("127.0.0.11"), port });
     sendDatagram(client, query);
     await asked;
-    assert.equal(openSockets().length, before + 2, "the client's, and one towards the server");
+    assert.equal(openSockets().length, before + 2, "the client socket and one upstream socket");
     await service.stop(sandboxId);
     closeFd(client);
-    assert.equal(openSockets().length, before - 2, "that one is closed, and the two of the resolver");
+    assert.equal(openSockets().length, before - 2, "the upstream socket and both listeners are closed");
   });
 });

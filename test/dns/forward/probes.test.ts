@@ -10,21 +10,21 @@ const nothing = { rcode: 3, authorities: [soaRecord("example.org", 60, 60)] };
 const [a, b, c] = ["10.0.0.1", "10.0.0.2", "fd00::3"];
 const neighbour = idOf(102);
 
-/** The question of probes: the name servers of the root. */
+/** The question that health probes send: NS for the root zone. */
 const root = "00 0002 0001".replaceAll(" ", "");
 
 function questionOf({ query }: SentQuery): string {
   return Buffer.from(asking(query).question.bytes).toString("hex");
 }
 
-/** Returns the running probes. */
+/** Returns the probes in flight. */
 function probes(rig: ForwardRig): readonly SentQuery[] {
   return rig.sockets.sent.filter((sent) => !sent.closed && questionOf(sent) === root);
 }
 
 let lastName = 0;
 
-/** Sends queries for three new names. Only the second server answers. */
+/** Queries three new names and lets only the second upstream respond. */
 async function outrun(rig: ForwardRig): Promise<void> {
   const replies = [1, 2, 3].map(() => rig.ask(queryFor(`n${++lastName}.example.net`)));
   rig.timers.advance(400);
@@ -42,7 +42,7 @@ async function withFirstDown(...addresses: readonly string[]): Promise<ForwardRi
   return rig;
 }
 
-test("names that make a server silent do not take it down", async () => {
+test("does not mark an upstream down when it ignores only certain names", async () => {
   for (const speaks of [found, { rcode: 5 }, { rcode: 2 }]) {
     const rig = new ForwardRig([a, b]);
     rig.forwarder.set(neighbour, { servers: servers(a, b) });
@@ -66,7 +66,7 @@ test("names that make a server silent do not take it down", async () => {
   }
 });
 
-test("a suspect server is still asked first, and negative answers of the next one wait for it", async () => {
+test("still tries a suspect upstream first and holds the fallback's negative answer", async () => {
   const rig = new ForwardRig([a, b]);
   await outrun(rig);
   const reply = rig.ask();
@@ -78,10 +78,14 @@ test("a suspect server is still asked first, and negative answers of the next on
   assert.equal((await reply).rcode, "NOERROR");
   rig.timers.advance(1500);
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
-  assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up", "it has answered since the probe began");
+  assert.equal(
+    rig.forwarder.stats().upstreams[0]?.state,
+    "up",
+    "the upstream responded after the probe started",
+  );
 });
 
-test("a negative answer does not count if an earlier server was not asked for lack of sockets", async () => {
+test("discards a negative answer if the socket limit skipped a preferred upstream", async () => {
   const rig = new ForwardRig([a, b], { sockets: 24 });
   for (let i = 0; i < 8; i++) void rig.raw(queryFor(`n${i}.example.net`));
   const reply = rig.ask(queryFor("intranet.company.test"));
@@ -92,15 +96,15 @@ test("a negative answer does not count if an earlier server was not asked for la
   rig.forwarder.close();
 });
 
-test("a server that is down is asked last and delays no client", async () => {
+test("tries a down upstream last so that it does not delay clients", async () => {
   const rig = await withFirstDown(a, b);
   const reply = rig.ask();
   assert.equal(rig.sockets.last.server, b);
   rig.sockets.last.answer(nothing);
-  assert.equal((await reply).rcode, "NXDOMAIN", "at once");
+  assert.equal((await reply).rcode, "NXDOMAIN", "without waiting");
 });
 
-test("an unreachable server is down as soon as it is suspect", async () => {
+test("marks a suspect upstream down immediately if it is unreachable", async () => {
   const rig = new ForwardRig([a, b]);
   for (let i = 0; i < 3; i++) {
     const reply = rig.ask(queryFor(`n${i}.example.net`));
@@ -113,7 +117,7 @@ test("an unreachable server is down as soon as it is suspect", async () => {
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
 });
 
-test("a server that is down is probed and recovers", async () => {
+test("probes a down upstream and marks it up when it responds", async () => {
   for (const question of ["the root's", "the client's"]) {
     const rig = await withFirstDown(a, b);
     rig.timers.advance(1000);
@@ -121,7 +125,7 @@ test("a server that is down is probed and recovers", async () => {
     rig.sockets.last.answer(found);
     await probing;
     const open = rig.sockets.sent.filter(({ closed }) => !closed);
-    assert.deepEqual([open.length, probes(rig).length], [2, 1], "the probe goes on");
+    assert.deepEqual([open.length, probes(rig).length], [2, 1], "the probe is still running");
     open.find((sent) => (questionOf(sent) === root) === (question === "the root's"))?.answer(found);
     assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up", question);
     assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
@@ -131,7 +135,7 @@ test("a server that is down is probed and recovers", async () => {
   }
 });
 
-test("a probe sends two queries and then ends", async () => {
+test("a probe gives up after two attempts", async () => {
   const rig = await withFirstDown(a, b);
   rig.timers.advance(1000);
   const probing = rig.ask(queryFor("probe.example.org"));
@@ -150,7 +154,7 @@ test("a probe sends two queries and then ends", async () => {
   await resting;
 });
 
-test("a failed query for the client's question does not fail the probe", async () => {
+test("a probe continues if its copy of the client's query fails", async () => {
   const rig = await withFirstDown(a, b);
   rig.timers.advance(1000);
   const probing = rig.ask(queryFor("tarpit.example.net"));
@@ -159,13 +163,13 @@ test("a failed query for the client's question does not fail the probe", async (
   const beside = rig.sockets.sent.find((sent) => !sent.closed && questionOf(sent) !== root);
   assert.equal(beside?.server, a);
   beside?.fail();
-  assert.equal(probes(rig).length, 1, "the probe goes on");
+  assert.equal(probes(rig).length, 1, "the probe is still running");
   probes(rig)[0]?.answer({ rcode: 5 });
   assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
 });
 
-test("if all servers are down, they are asked with short delays", async () => {
+test("tries all upstreams in quick succession when all are down", async () => {
   const rig = new ForwardRig([a, b, c]);
   for (let i = 0; i < 3; i++) {
     const reply = rig.ask(queryFor(`n${i}.example.org`));

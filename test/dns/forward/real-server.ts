@@ -9,10 +9,10 @@ import type { TestNetns } from "../../netns-fixture.ts";
 import { framed } from "../clients.ts";
 import { decodeResponse } from "../samples.ts";
 
-/** Returns the response or the responses to a query, or undefined for no response. */
+/** Returns one or more responses to a query, or undefined to drop it. */
 export type Answering = (query: Buffer, transport: "udp" | "tcp") => Buffer | readonly Buffer[] | undefined;
 
-/** A name server in a network namespace, over UDP and TCP. */
+/** A real UDP and TCP DNS server in a network namespace. */
 export class RealServer {
   /** The transport of each query, in order. */
   readonly asked: ("udp" | "tcp")[] = [];
@@ -24,7 +24,7 @@ export class RealServer {
     this.#tcp = tcp;
   }
 
-  /** Listens in `netns` on port 53 of an address, which may be `::`. */
+  /** Listens in `netns` on port 53 of the given address, which may be `::`. */
   static async open(netns: TestNetns, text: string, answering: Answering): Promise<RealServer> {
     const address = parseAddress(text);
     const udp = createSocket(familyOf(address) === 4 ? "udp4" : "udp6");
@@ -65,7 +65,7 @@ function repliesOf(answered: ReturnType<Answering>): readonly Buffer[] {
   return Buffer.isBuffer(answered) ? [answered] : answered;
 }
 
-/** Returns a socket bound to port 53 of an address. */
+/** Returns a socket bound to `address` on port 53. */
 function bound(netns: TestNetns, address: IpAddress, type: number): number {
   const four = familyOf(address) === 4;
   const bytes = Buffer.alloc(four ? 16 : 28);

@@ -5,7 +5,7 @@ import { withSearch } from "../../../src/dns/forward/search.ts";
 import { dataOf, decodeResponse, opt, queryFor } from "../samples.ts";
 import { aRecords, asking, type ResponseParts, responseTo } from "./upstream-samples.ts";
 
-/** The answers of an upstream server, by name. All other names do not exist. */
+/** Upstream responses by name. Any other name gets NXDOMAIN. */
 const zone: Readonly<Record<string, ResponseParts>> = {
   "db.other.weft.internal": { answers: aRecords("db.other.weft.internal", 5, "10.9.0.2") },
   "kafka0.company": { answers: aRecords("kafka0.company", 60, "10.0.0.70") },
@@ -22,7 +22,7 @@ const zone: Readonly<Record<string, ResponseParts>> = {
   },
 };
 
-/** Forwards a query with the search domains `company` and `example.org`. Returns the reply and the names asked for. */
+/** Resolves with search domains `company` and `example.org`, logging upstream queries in `asked`. */
 async function search(name: string, type: RecordType = "A", asked: string[] = []) {
   const forward = withSearch(
     ({ query }) => {
@@ -38,7 +38,7 @@ async function search(name: string, type: RecordType = "A", asked: string[] = []
   return decodeResponse(await forward({ query: asking(queryFor(name, type)), transport: "udp" }));
 }
 
-test("a name without a dot is looked up in the search domains if it has no address", async () => {
+test("tries the search domains when a single-label name has no address", async () => {
   const cases: readonly (readonly [name: string, rcode: string, data: readonly string[], asked: number])[] = [
     ["KAFKA0", "NOERROR", ["10.0.0.70", "kafka0.company"], 2],
     ["later", "NOERROR", ["10.0.0.72", "later.example.org"], 3],
@@ -46,7 +46,7 @@ test("a name without a dot is looked up in the search domains if it has no addre
     ["refused", "NOERROR", ["10.0.0.75", "refused.company"], 2],
     ["printer", "NOERROR", ["192.168.1.9"], 1],
     ["nobody", "NXDOMAIN", [], 3],
-    ["db", "NXDOMAIN", [], 3], // the host's server is never asked for a name of weft's domain
+    ["db", "NXDOMAIN", [], 3], // weft.internal names are never sent upstream
     ["nobody.company", "NXDOMAIN", [], 1],
   ];
   for (const [name, rcode, data, count] of cases) {
@@ -58,7 +58,7 @@ test("a name without a dot is looked up in the search domains if it has no addre
   }
 });
 
-test("the answer names the domain in which the name was found, as an alias", async () => {
+test("returns a CNAME to the name found in the search domain", async () => {
   const { answers = [], id, flag_aa } = await search("kafka0");
   assert.deepEqual([id, flag_aa], [4711, false]);
   assert.deepEqual(
@@ -67,17 +67,17 @@ test("the answer names the domain in which the name was found, as an alias", asy
   );
 });
 
-test("a name that exists in a search domain without an IPv6 address gets an empty answer, not NXDOMAIN", async () => {
+test("returns NODATA, not NXDOMAIN, for an AAAA query on an IPv4-only search domain match", async () => {
   const { rcode, answers } = await search("kafka0", "AAAA");
   assert.deepEqual([rcode, answers?.map(({ type }) => type)], ["NOERROR", ["CNAME"]]);
 });
 
-test("a long answer is truncated to the size that the client accepts", async () => {
+test("truncates a large answer to the client's size limit", async () => {
   const { flag_tc, answers = [] } = await search("many");
   assert.deepEqual([flag_tc, answers.length < 60, answers.length > 20], [true, true, true]);
 });
 
-test("other types are not searched, and nothing is if there are no search domains", async () => {
+test("skips the search for non-address queries or an empty search list", async () => {
   const asked: string[] = [];
   await search("nobody", "MX", asked);
   assert.deepEqual(asked, ["nobody"]);
@@ -85,7 +85,7 @@ test("other types are not searched, and nothing is if there are no search domain
   assert.equal(withSearch(forward, ["."]), forward);
 });
 
-test("the search ends if forwarding was cancelled", async () => {
+test("stops searching when forwarding is canceled", async () => {
   let queries = 0;
   const forward = withSearch(() => {
     queries++;

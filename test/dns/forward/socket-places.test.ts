@@ -3,14 +3,14 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { type ServerPlaces, SocketPlaces } from "../../../src/dns/forward/socket-places.ts";
 
-/** Takes all places for `server` that the user can get. Returns their number. */
+/** Acquires as many slots for `server` as possible and returns the count. */
 function takeAll(places: ServerPlaces<string>, server: string): number {
   let taken = 0;
   while (places.take(server)) taken++;
   return taken;
 }
 
-test("a single user gets at most a third of all places for one server", () => {
+test("one client gets at most a third of the socket slots for one upstream", () => {
   const places = new SocketPlaces<string, string>(99);
   assert.equal(takeAll(places.of("red"), "slow"), 33);
   assert.equal(takeAll(places.of("blue"), "slow"), 11);
@@ -18,7 +18,7 @@ test("a single user gets at most a third of all places for one server", () => {
   assert.equal(takeAll(places.of("red"), "well"), 6);
 });
 
-test("a new user always gets a place, and the counts are correct", () => {
+test("a new client always gets a socket slot, and slot counts stay consistent", () => {
   const server = fc.constantFrom("x", "y", "z");
   const step = fc.record({ user: fc.constantFrom("a", "b", "c"), server, take: fc.boolean() });
   fc.assert(
@@ -30,7 +30,7 @@ test("a new user always gets a place, and the counts are correct", () => {
         if (take) {
           if (places.of(user).take(server)) held.push(key);
         } else {
-          places.of(user).release(server); // has no effect without a place
+          places.of(user).release(server); // no-op if no slot is held
           if (held.includes(key)) held.splice(held.indexOf(key), 1);
         }
         assert.equal(places.taken, held.length);

@@ -22,7 +22,7 @@ function answerOf(parts: ResponseParts): UpstreamAnswer {
   return reply;
 }
 
-/** Encodes a response to {@link query} with encoded records. */
+/** Builds a response to {@link query} from pre-encoded records. */
 function raw(
   answers: number,
   authorities: number,
@@ -47,7 +47,7 @@ function record(name: string, type: number, data: Buffer | string): Buffer {
   return Buffer.concat([Buffer.from(name, "hex"), fixed, bytes]);
 }
 
-test("the records of real answers are forwarded unchanged", () => {
+test("forwards the records in captured responses unchanged", () => {
   const kinds = new Map<string, string>();
   for (const one of captured()) {
     const why = `${one.server}: ${one.what}, ${one.edns ? "EDNS" : "plain"}`;
@@ -87,7 +87,7 @@ test("the records of real answers are forwarded unchanged", () => {
   );
 });
 
-test("the lifetimes of real answers are correct", () => {
+test("computes the correct cache TTL for captured responses", () => {
   const lives = new Map(
     captured().flatMap((one) => {
       const clientQuery = asking(one.query);
@@ -98,12 +98,12 @@ test("the lifetimes of real answers are correct", () => {
   assert.equal(lives.get("two addresses behind an alias"), 30);
   assert.equal(lives.get("no such name"), 120); // the SOA's MINIMUM
   assert.equal(lives.get("no such type"), 120);
-  assert.equal(lives.get("alias to nothing of that type"), 60); // the TTL of the alias
+  assert.equal(lives.get("alias to nothing of that type"), 60); // the CNAME's TTL
   assert.equal(lives.get("time to live of zero"), 0);
   assert.equal(lives.get("delegation"), 0); // a referral is not cached
 });
 
-test("a message with another id or question is not an answer", () => {
+test("ignores a response with a mismatched ID or question", () => {
   const good = responseTo(query, { answers: aRecords("www.example.org", 60, "192.0.2.1") });
   assert.equal(read(good).kind, "answer");
   const table: readonly (readonly [why: string, change: (message: Buffer) => Buffer | undefined])[] = [
@@ -125,13 +125,13 @@ test("a message with another id or question is not an answer", () => {
   }
 });
 
-test("the question may have another case", () => {
+test("matches the question case-insensitively", () => {
   const message = responseTo(query, {});
   message.write("WWW", 13);
   assert.equal(read(message).kind, "answer");
 });
 
-test("refusals are recognized by their code, even without a question", () => {
+test("recognizes error responses by rcode even without a question section", () => {
   for (const rcode of [1, 2, 4, 5, 9]) {
     assert.deepEqual(read(responseTo(query, { rcode })), { kind: "refusal", rcode });
     const bare = responseTo(query, { rcode }).subarray(0, 12);
@@ -142,7 +142,7 @@ test("refusals are recognized by their code, even without a question", () => {
   assert.deepEqual(read(extended), { kind: "refusal", rcode: 2 });
 });
 
-test("a message with the TC flag is an answer without records", () => {
+test("discards the records of a response that has TC set", () => {
   const reply = read(
     responseTo(query, { flags: 0x0200, answers: aRecords("www.example.org", 60, "192.0.2.1") }),
   );
@@ -154,15 +154,15 @@ test("a message with the TC flag is an answer without records", () => {
   );
 });
 
-test("messages with wrong counts or lengths are malformed", () => {
+test("treats wrong record counts or lengths as malformed", () => {
   const pointer = "c00c";
   const a = "c0000201";
   const loop = (at: number) => (0xc000 | at).toString(16);
   const start = query.length;
   const table: readonly (readonly [why: string, message: Buffer])[] = [
-    ["fewer records than it says", raw(2, 0, 0, record(pointer, 1, a))],
+    ["fewer records than declared", raw(2, 0, 0, record(pointer, 1, a))],
     ["half a record", raw(1, 0, 0, record(pointer, 1, a).subarray(0, 9))],
-    ["data that ends behind the message", raw(1, 0, 0, record(pointer, 1, a).subarray(0, 15))],
+    ["RDATA past the end of the message", raw(1, 0, 0, record(pointer, 1, a).subarray(0, 15))],
     ["a name that points at itself", raw(1, 0, 0, record(loop(start), 1, a))],
     ["a name that points forward", raw(1, 0, 0, record(loop(start + 4), 1, a))],
     ["a name that points into the header", raw(1, 0, 0, record("c003", 1, a))],
@@ -170,7 +170,7 @@ test("messages with wrong counts or lengths are malformed", () => {
     ["names that point at each other", raw(1, 0, 0, record(`0161${loop(start + 2)}`, 1, a))],
     ["an alias to itself", raw(1, 0, 0, record(pointer, 5, loop(start + 12)))],
     ["an alias that is too short", raw(1, 0, 0, record(pointer, 5, "0161"))],
-    ["something behind an alias", raw(1, 0, 0, record(pointer, 5, `${pointer}00`))],
+    ["trailing bytes in a CNAME", raw(1, 0, 0, record(pointer, 5, `${pointer}00`))],
     ["a mail exchanger without a name", raw(1, 0, 0, record(pointer, 15, "000a"))],
     ["an SOA cut short", raw(0, 1, 0, record(pointer, 6, `${pointer}${pointer}00000000`))],
     ["an address of three bytes", raw(1, 0, 0, record(pointer, 1, "c00002"))],
@@ -186,14 +186,14 @@ test("messages with wrong counts or lengths are malformed", () => {
       raw(1, 0, 0, record(`${`3f${"61".repeat(63)}`.repeat(3)}3f${"61".repeat(63)}00`, 1, a)),
     ],
     [
-      "a name that is too long with what it points at",
+      "a name that is too long once decompressed",
       raw(1, 0, 0, record(`${`3f${"61".repeat(63)}`.repeat(3)}30${"61".repeat(48)}${pointer}`, 1, a)),
     ],
   ];
   for (const [why, message] of table) assert.equal(read(message).kind, "broken", why);
 });
 
-test("compression pointers must lead to labels of earlier names", () => {
+test("compression pointers must point to labels of earlier names", () => {
   const shared = record("0178c010", 16, "0161");
   const many = read(raw(4000, 0, 0, ...Array.from({ length: 4000 }, () => shared)));
   assert.equal(many.kind === "answer" && many.counts[0], 4000);
@@ -208,7 +208,7 @@ test("compression pointers must lead to labels of earlier names", () => {
   for (const [why, target] of table) {
     assert.equal(read(raw(2, 0, 0, first, record(at(target), 1, "c0000201"))).kind, "broken", why);
   }
-  // BIND writes names that point into the data of the RRSIG record before them.
+  // BIND emits names that point into the RDATA of a preceding RRSIG record.
   const signature = record("c00c", 46, `${"00".repeat(18)}${"0378797a00"}ffff`);
   assert.equal(
     read(raw(2, 0, 0, signature, record(at(query.length + 12 + 18), 1, "c0000201"))).kind,
@@ -216,7 +216,7 @@ test("compression pointers must lead to labels of earlier names", () => {
   );
 });
 
-test("a pointer cannot lead past the end of the message", () => {
+test("rejects a compression pointer past the end of the message", () => {
   const long = raw(100, 0, 0, ...Array.from({ length: 100 }, () => record("0178c00c", 1, "c0000201")));
   assert.equal(read(long).kind, "answer");
   const size = record("0178c00c", 1, "c0000201").length;
@@ -226,7 +226,7 @@ test("a pointer cannot lead past the end of the message", () => {
   }
 });
 
-test("the OPT record and everything after it are removed", () => {
+test("strips the OPT record and everything after it", () => {
   const optRecord = Buffer.from("00002904d0000000000000", "hex");
   const reply = read(
     raw(
@@ -245,28 +245,24 @@ test("the OPT record and everything after it are removed", () => {
   assert.equal(reply.message.length, query.length + 16);
 });
 
-test("the lifetime of an answer depends on its records", () => {
+test("derives an answer's cache TTL from its records", () => {
   const a = (ttl: number) => aRecords("www.example.org", ttl, "192.0.2.1");
   const soa = (ttl: number, minimum: number) => [soaRecord("example.org", ttl, minimum)];
   const table: readonly (readonly [why: string, parts: ResponseParts, seconds: number])[] = [
     ["the smallest TTL", { answers: [...a(60), ...a(20)] }, 20],
     ["of additional records too", { answers: a(60), additionals: a(7) }, 7],
-    ["not at all", { answers: a(0) }, 0],
+    ["a TTL of 0", { answers: a(0) }, 0],
     ["a TTL with its highest bit set is 0", { answers: a(0x80000001) }, 0],
     ["the SOA's own TTL", { rcode: 3, authorities: soa(30, 900) }, 30],
     ["the SOA's minimum", { authorities: soa(900, 40) }, 40],
-    ["nothing without an SOA", {}, 0],
-    ["no such name without an SOA", { rcode: 3 }, 0],
-    [
-      "an alias to nobody knows what",
-      { answers: [{ type: "CNAME", name: "www.example.org", ttl: 60, data: "x" }] },
-      0,
-    ],
+    ["NODATA without an SOA", {}, 0],
+    ["NXDOMAIN without an SOA", { rcode: 3 }, 0],
+    ["a dangling CNAME", { answers: [{ type: "CNAME", name: "www.example.org", ttl: 60, data: "x" }] }, 0],
   ];
   for (const [why, parts, seconds] of table) assert.equal(answerOf(parts).lifeSeconds, seconds, why);
 });
 
-test("100,000 damaged answers are classified, and forwarded ones are well-formed", () => {
+test("classifies 100,000 corrupted responses and forwards only well-formed ones", () => {
   const random = seeded(7);
   const seeds = captured();
   const kinds = new Map<string, number>();
@@ -274,7 +270,7 @@ test("100,000 damaged answers are classified, and forwarded ones are well-formed
     const seed = seeds[random(seeds.length)];
     if (seed === undefined) throw new Error("never");
     const message: Buffer = Buffer.from(seed.reply);
-    // Only after the question. Otherwise nearly all messages would not match the query.
+    // Mostly mutate bytes after the question, or almost no response would match its query.
     const from = random(10) === 0 ? 0 : seed.query.length - (seed.edns ? 11 : 0);
     for (let changes = 1 + random(4); changes > 0; changes--) {
       message[from + random(message.length - from)] = random(3) === 0 ? 0xc0 : random(256);
@@ -308,7 +304,7 @@ test("readUpstreamReply never throws", () => {
   );
 });
 
-test("queries have the same key exactly if they can share an answer", () => {
+test("queries have the same cache key if and only if they can share an answer", () => {
   const key = (message: Buffer) => upstreamQuestion(asking(message)).key;
   const plain = key(queryFor("web.example.org"));
   assert.equal(key(queryFor("WEB.example.ORG", "A", { id: 3 })), plain);

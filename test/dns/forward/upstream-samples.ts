@@ -2,19 +2,19 @@ import { type Answer, encode, type Packet, type SoaAnswer } from "dns-packet";
 import type { Query } from "../../../src/dns/query.ts";
 import { parseQuery } from "../../../src/dns/query.ts";
 
-/** Parses a valid query. */
+/** Parses a query, throwing if it is invalid. */
 export function asking(message: Uint8Array): Query {
   const incoming = parseQuery(message);
   if (incoming.kind !== "answer") throw new Error(`no query: ${incoming.kind}`);
   return incoming.query;
 }
 
-/** Returns address records of one name. */
+/** Builds A records for `name`. */
 export function aRecords(name: string, ttl: number, ...data: readonly string[]): Answer[] {
   return data.map((address) => ({ type: "A", name, ttl, class: "IN", data: address }));
 }
 
-/** Returns the SOA record of a zone. `minimum` limits the lifetime of negative answers. */
+/** Builds an SOA record. `minimum` caps the negative caching TTL. */
 export function soaRecord(name: string, ttl: number, minimum: number): SoaAnswer {
   const data = {
     mname: `ns.${name}`,
@@ -28,7 +28,7 @@ export function soaRecord(name: string, ttl: number, minimum: number): SoaAnswer
   return { type: "SOA", name, ttl, class: "IN", data };
 }
 
-/** The parts of a response that it does not repeat from the query. */
+/** The response fields that are not copied from the query. */
 export interface ResponseParts {
   readonly rcode?: number;
   /** Additional header flags. */
@@ -51,7 +51,7 @@ export function responseTo(query: Uint8Array, parts: ResponseParts): Buffer {
     additionals: parts.additionals ?? [],
   } satisfies Packet;
   const message = encode(response);
-  // Servers repeat the bytes of the question, but dns-packet encodes its name again.
+  // Real servers echo the question byte for byte, whereas dns-packet would re-encode the name.
   const whole = Buffer.concat([message.subarray(0, 12), question.bytes, message.subarray(12)]);
   whole.writeUInt16BE(1, 4);
   return whole;

@@ -15,7 +15,7 @@ function failing(upstream: Upstream, times: number): void {
   for (let i = 0; i < times; i++) upstream.noteFailure();
 }
 
-test("a server is suspect after three failures in a row", () => {
+test("marks an upstream suspect after three consecutive failures", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   for (const lives of [() => upstream.noteAnswer(0, 10, true), () => upstream.noteAlive(0)]) {
@@ -30,7 +30,7 @@ test("a server is suspect after three failures in a row", () => {
   }
 });
 
-test("only a failed probe takes a server down, and one answer brings it up again", () => {
+test("only a failed probe marks an upstream down, and one response marks it up", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   failing(upstream, 100);
@@ -39,11 +39,11 @@ test("only a failed probe takes a server down, and one answer brings it up again
   assert.deepEqual([upstream.status.state, upstream.isSuspect], ["down", false]);
   upstream.noteAnswer(2000, undefined, true);
   assert.equal(upstream.isDown, false);
-  assert.equal(upstream.noteProbeFailed(1999, 3499), false, "it has answered since the probe began");
+  assert.equal(upstream.noteProbeFailed(1999, 3499), false, "the upstream responded after the probe started");
   assert.equal(upstream.isDown, false);
 });
 
-test("silence does not count if the server has answered another query since", () => {
+test("ignores a timeout if the upstream has since answered another query", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   upstream.noteAnswer(10, 5, true);
@@ -55,7 +55,7 @@ test("silence does not count if the server has answered another query since", ()
   assert.equal(upstream.isSuspect, true);
 });
 
-test("the time until the next attempt doubles with each failed probe, up to a minute", () => {
+test("doubles the retry delay after each failed probe, up to one minute", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   let now = 0;
@@ -68,12 +68,12 @@ test("the time until the next attempt doubles with each failed probe, up to a mi
     failing(upstream, 5); // failed lookups do not count
     upstream.noteSilence(now);
     now += rest;
-    assert.equal(upstream.noteProbeFailed(now, now), false, "it was down already");
+    assert.equal(upstream.noteProbeFailed(now, now), false, "already down");
   }
   assert.deepEqual(rests, [1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000, 60_000]);
 });
 
-test("servers that are down are asked last", () => {
+test("orders down upstreams last", () => {
   const [a, b, c] = upstreams(3);
   assert.ok(a && b && c);
   failing(c, 3); // suspect, but not down
@@ -85,7 +85,7 @@ test("servers that are down are asked last", () => {
   assert.deepEqual(askingOrder([a, b, c]), [a, b, c]);
 });
 
-test("the delay before the next server is asked depends on the response time", () => {
+test("scales the fallback delay with the upstream's round-trip time", () => {
   const table: readonly (readonly [rtts: readonly number[], delayMs: number])[] = [
     [[], 400],
     [[1], 200],
@@ -101,7 +101,7 @@ test("the delay before the next server is asked depends on the response time", (
   }
 });
 
-test("repeated queries have no EDNS until the server has answered a query with EDNS", () => {
+test("retries omit EDNS until the upstream has answered an EDNS query", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   assert.deepEqual([upstream.wantsEdns(0, false), upstream.wantsEdns(0, true)], [true, false]);

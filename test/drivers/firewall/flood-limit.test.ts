@@ -9,15 +9,15 @@ import { allNodes, broadcastMac, frame, packet, RawLink, udp } from "../../packe
 
 const [known, unknown] = [parseMac("02:00:00:00:00:01"), parseMac("02:00:00:00:00:02")];
 
-/** So many small frames are over the limit of frames, but under that of bytes. So many large ones are only over that of bytes. */
+/** The small burst exceeds only the frame limit, and the large burst only the byte limit. */
 const small = { count: 15_000, bytes: 18 };
 const large = { count: 900, bytes: 60_000 };
 
-/** The senders: the host by its bridge, and sandboxes by the other ends of the bridge's ports. */
+/** The host sends from its bridges, and each sandbox from the peer of a bridge port. */
 const sandboxes = ["frames", "bytes", "unknown", "ipv6", "tagged", "unicast", "local"] as const;
 type Sender = (typeof sandboxes)[number] | "br0" | "br1";
 
-// A veth pair stands in for each tunnel. Only that of the bridge br0 is limited.
+// A veth pair stands in for each tunnel. Only br0's tunnel is rate-limited.
 const links = [
   ...["br0", "br1"].map((name) => `link add ${name} up mtu 65000 type bridge mcast_snooping 0`),
   ...["vx0", "vx1", ...sandboxes].flatMap((name) => [
@@ -26,9 +26,9 @@ const links = [
   ]),
 ];
 
-test("each sender has its own limits of frames and of bytes, which hold only for what a tunnel floods", () =>
+test("applies per-sender frame and byte limits only to traffic flooded into a tunnel", () =>
   withNetns(["host"], async ({ host }) => {
-    // Without IPv6, the links send nothing by themselves.
+    // Disable IPv6 so that the links generate no background traffic.
     host.exec(
       "sh",
       "-c",
@@ -55,7 +55,7 @@ test("each sender has its own limits of frames and of bytes, which hold only for
       );
     const opened: RawLink[] = [];
 
-    /** Sends frames from ever other MAC addresses, until one is dropped. Returns how many have passed. */
+    /** Sends frames from rotating source MACs until one is dropped. Returns how many passed. */
     const passing = (
       sender: Sender,
       to: MacAddress,
@@ -65,7 +65,7 @@ test("each sender has its own limits of frames and of bytes, which hold only for
       const link = RawLink.open(host.path, sender);
       opened.push(link);
       const data = packet({ source: "10.0.0.1", target: "10.0.0.2" }, udp(1, 1, Buffer.alloc(bytes)));
-      const port = `to-${sender.replace(/^br/, "vx")}`; // the host's frames count under the tunnel's name
+      const port = `to-${sender.replace(/^br/, "vx")}`; // host frames are counted under the tunnel name
       const before = inTunnel();
       for (let sent = 1; sent <= count; sent++) {
         link.send(frame({ from: macFromBytes(Buffer.of(2, 1, 0, 0, 0, sent % 256)), to, ...tag }, data));
@@ -77,7 +77,7 @@ test("each sender has its own limits of frames and of bytes, which hold only for
       return "all";
     };
     const isLimited = (passed: number | "all", least: number) =>
-      assert.ok(passed !== "all" && passed >= least, `${passed} have passed`);
+      assert.ok(passed !== "all" && passed >= least, `${passed} frames passed`);
 
     try {
       isLimited(passing("frames", broadcastMac, small), 1000);

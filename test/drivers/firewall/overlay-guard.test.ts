@@ -7,13 +7,13 @@ import { until } from "../../e2e/until.ts";
 import { withNetns } from "../../netns-fixture.ts";
 import { sendFrom } from "../../packets/datagram.ts";
 
-/** Each is behind a bridge of that name. On bridge N, the host has address (N, 1) and the peer (N, 2). */
+/** Each peer sits behind a bridge of the same name. The host is address 1 and the peer address 2. */
 const peers = ["joiner", "node", "uplink", "docker", "isolated", "virbr0"] as const;
 type Peer = (typeof peers)[number];
 const mac = "02:00:00:00:00:01";
 
 for (const family of [4, 6])
-  test(`containers reach no cluster port, and no host port from an internal overlay, over IPv${family}`, () =>
+  test(`blocks containers from cluster ports, and internal overlays from the host (IPv${family})`, () =>
     withNetns(["host", ...peers], async (netns) => {
       const { host } = netns;
       const at = (peer: Peer, last: number) =>
@@ -35,7 +35,7 @@ for (const family of [4, 6])
         );
       }
       host.exec("sh", "-ec", `echo 1 > /proc/sys/net/ipv${family}/conf/all/forwarding`);
-      await until("the bridges forward", () => !host.exec("ip", "link").includes("NO-CARRIER"));
+      await until("the bridges have carrier", () => !host.exec("ip", "link").includes("NO-CARRIER"));
 
       const [own, other] = [parseAddress(at("joiner", 1)), parseAddress(at("node", 2))];
       const control = { ports: [2377, 7946], addresses: [other] };

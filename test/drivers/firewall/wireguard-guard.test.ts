@@ -1,4 +1,4 @@
-// The rules know WireGuard's link only by its name. So a veth stands in for it here, and these tests run on any kernel.
+// The rules match the WireGuard link by name only, so a veth can stand in for it on any kernel.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
@@ -16,7 +16,7 @@ import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 const ip = (place: TestNetns, ...commands: readonly string[]) =>
   place.exec("sh", "-ec", commands.map((one) => `ip ${one}`).join("; "));
 
-/** Sends a datagram with any source address. The kernel has handled it when the call returns. */
+/** Sends a datagram from an arbitrary source address. The kernel processes it synchronously. */
 function send(
   from: TestNetns,
   source: string,
@@ -32,13 +32,13 @@ function send(
     sys.connect(fd, socketAddress(parseAddress(destination), port), destination);
     sendDatagram(fd, Uint8Array.of(0));
   } catch (error) {
-    assert.match(String(error), /EPERM/); // a rule on the way out has dropped it
+    assert.match(String(error), /EPERM/); // dropped by an output rule
   } finally {
     sys.close(fd);
   }
 }
 
-test("the tunnel's subnet stays inside WireGuard, and WireGuard inside the subnet", () =>
+test("confines the tunnel subnet to WireGuard, and WireGuard traffic to that subnet", () =>
   withNetns(["host", "node", "stranger", "neighbour", "container"], async (netns) => {
     const { host, node, stranger, neighbour, container } = netns;
     const mac = "02:00:00:00:00:01";
@@ -115,16 +115,16 @@ test("the tunnel's subnet stays inside WireGuard, and WireGuard inside the subne
       ["a node to this one's LAN", node, "198.19.0.2", "192.0.2.7", false],
       ["a node to this one's address there", node, "198.19.0.2", "192.0.2.1", false],
       ["a node to a container", node, "198.19.0.2", "10.0.0.2", false],
-      ["a stranger to the host", stranger, "192.0.2.7", "192.0.2.1", true],
-      ["a stranger to the node", stranger, "192.0.2.7", "198.19.0.1", false],
-      ["a stranger to another node", stranger, "192.0.2.7", "198.19.0.2", false],
-      ["a stranger in a node's name", stranger, "198.19.0.4", "192.0.2.1", false],
+      ["an external host to the host", stranger, "192.0.2.7", "192.0.2.1", true],
+      ["an external host to the node", stranger, "192.0.2.7", "198.19.0.1", false],
+      ["an external host to another node", stranger, "192.0.2.7", "198.19.0.2", false],
+      ["an external host spoofing a node", stranger, "198.19.0.4", "192.0.2.1", false],
       ["a machine behind a bridge to the host", neighbour, "10.1.0.2", "10.1.0.1", true],
       ["that machine to the node", neighbour, "10.1.0.2", "198.19.0.1", false],
       ["that machine to another node", neighbour, "10.1.0.2", "198.19.0.2", false],
       ["a container to a node", container, "10.0.0.2", "198.19.0.2", true],
       ["a container to a probe's address", container, "10.0.0.2", "198.19.16.2", false],
-      ["a container in a node's name", container, "198.19.0.5", "198.19.0.2", false],
+      ["a container spoofing a node", container, "198.19.0.5", "198.19.0.2", false],
       ["the host to itself", host, "198.19.0.1", "198.19.0.1", true],
       ["the host to a node", host, "198.19.0.1", "198.19.0.2", true],
       ["the host to a node, by another route", host, "198.19.0.1", "198.19.0.9", false],

@@ -11,7 +11,7 @@ const host = (number: number, epoch = "a"): EncryptingHost => ({
   epoch,
 });
 
-/** Returns the states with which a host sends to another one, or those with which it receives. */
+/** Returns a host's outbound or inbound IPsec SAs for one peer. */
 function states(own: EncryptingHost, other: EncryptingHost, sends: boolean) {
   const all = planEncryption({ own, port: 4789, secrets, peers: [other] }).filter(
     (one): one is IpsecStateObject => one.kind === "ipsec-state",
@@ -24,7 +24,7 @@ function states(own: EncryptingHost, other: EncryptingHost, sends: boolean) {
     );
 }
 
-test("each host receives with all secrets, and so also with the state by which the other one sends", () => {
+test("installs an inbound SA for every secret, including one matching the peer's outbound SA", () => {
   const [one, two] = [host(1, "b"), host(2)];
   for (const [from, to] of [[one, two] as const, [two, one] as const]) {
     const sent = states(from, to, true);
@@ -35,7 +35,7 @@ test("each host receives with all secrets, and so also with the state by which t
   }
 });
 
-test("no two states have the same key or SPI, also when one of the hosts has a new epoch", () => {
+test("every SA has a unique key and SPI, even across epochs", () => {
   const all = [
     ...states(host(1), host(2), true),
     ...states(host(1, "b"), host(2), true),

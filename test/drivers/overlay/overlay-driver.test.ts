@@ -54,7 +54,7 @@ const endpoint: DriverEndpoint = {
 };
 const join = { sandboxId: idOf("box"), netns: "/n/box", ifname: "eth0", publishes: false };
 
-/** Returns what an endpoint wants, one short line for each object. The names of links have the network's id in them. */
+/** Formats an endpoint's plan as one line per object, with IDs in link names masked. */
 async function planned(more: Asked = {}, node: Partial<OverlayNode> = {}): Promise<readonly string[]> {
   const driver = new OverlayDriver(plainHost, overlayFacts(node));
   const network = { ...asked(more), answer: await driver.createNetwork(asked(more), []) };
@@ -139,7 +139,7 @@ const withMtu = (mtu: number) => plain.map((one) => one.replace("mtu 1450", `mtu
 const plans: readonly (readonly [string, Asked, Partial<OverlayNode>, readonly string[]])[] = [
   ["a network on its first host", {}, {}, plain],
   [
-    "a closed network",
+    "a network with icc disabled",
     { options: { [bridgeOption.icc]: "false" } },
     {},
     [
@@ -207,11 +207,11 @@ const plans: readonly (readonly [string, Asked, Partial<OverlayNode>, readonly s
 ];
 
 for (const [what, more, node, expected] of plans)
-  test(`the first endpoint's plan for ${what}`, async () => {
+  test(`plans the first endpoint of ${what}`, async () => {
     assert.deepEqual([...(await planned(more, node))].sort(), [...expected].sort());
   });
 
-test("endpoints of one network share the objects of its part of the host", async () => {
+test("endpoints on the same network share its host-side objects", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const network = { ...asked(), answer: await driver.createNetwork(asked(), []) };
   const plan = async (id: string) =>
@@ -222,7 +222,7 @@ test("endpoints of one network share the objects of its part of the host", async
   for (const [i, wanted] of one.slice(0, -own).entries()) assert.equal(wanted, two[i]);
 });
 
-test("an endpoint on another host has entries in both forwarding tables, and a neighbour for each address", async () => {
+test("a remote endpoint gets VXLAN and bridge FDB entries and one neighbor entry per address", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const network = { ...asked(), answer: await driver.createNetwork(asked(), []) };
   const macAddress = parseMac("02:42:0a:58:00:04");
@@ -244,14 +244,14 @@ test("an endpoint on another host has entries in both forwarding tables, and a n
   );
 });
 
-test("a node without networks guards the tunnels against all nodes, and holds their ports", () => {
+test("a node with no networks still firewalls the tunnels and reserves their ports", () => {
   const plan = (part: HostPart, own: string, ...others: readonly string[]) => {
     const ends = { port: 4789, own: parseAddress(own), all: [own, ...others].map(parseAddress) };
     return lines(
       new OverlayDriver(plainHost, { ...overlayFacts(), tunnelEnds: () => ends }).cluster.planHost(part),
     );
   };
-  // A node that was replaced may still have a record with the same address.
+  // A replaced node may still have a record with the same address.
   assert.deepEqual(plan("guard", "192.0.2.1", "192.0.2.2", "192.0.2.2"), [
     "table inet weft-overlay",
     "hosts4 192.0.2.1",
@@ -266,12 +266,12 @@ test("a node without networks guards the tunnels against all nodes, and holds th
   );
 });
 
-test("a host outside any cluster needs nothing", () => {
+test("plans nothing for a host that is not in a cluster", () => {
   for (const part of hostParts)
     assert.deepEqual(new OverlayDriver(plainHost, overlayFacts()).cluster.planHost(part), []);
 });
 
-test("endpoints get a MAC address that is made from their IP address, unless the user chose one", async () => {
+test("derives an endpoint's MAC address from its IP unless the user specifies one", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const network = { ...asked(), answer: {} };
   const { macAddress: chosen, ...open } = endpoint;
@@ -287,7 +287,7 @@ test("endpoints get a MAC address that is made from their IP address, unless the
   assert.equal(nodeMac(258), "02:57:00:00:01:02");
 });
 
-test("facts that changed are recorded: this node's always, and how the host forwards while the network is not on it", async () => {
+test("always refreshes node info, but refreshes forwarding state only while the bridge is absent", async () => {
   const recorded = new OverlayDriver(
     { ...plainHost, linksWithAdvertisedRoute: () => ["eth0", "eth1"] },
     overlayFacts(),
@@ -304,14 +304,14 @@ test("facts that changed are recorded: this node's always, and how the host forw
     linksWithAdvertisedRoute: () => ["eth2"],
   };
   assert.equal(now(["eth0", "eth1"], {}), undefined, "nothing has changed");
-  assert.equal(now([bridge], forwards), undefined, "weft has already made the host forward");
+  assert.equal(now([bridge], forwards), undefined, "weft has already enabled forwarding");
   const changed = now(["eth0"], forwards);
   assert.deepEqual(changed?.forwardedBefore, { 4: true, 6: false });
   assert.deepEqual(changed?.advertisedLinks, ["eth0", "eth2"]);
   assert.equal(now([bridge], {}, { mtu: 9000 })?.node.mtu, 9000);
 });
 
-test("a link whose MTU has become large enough for IPv6 is no longer left out", async () => {
+test("stops skipping a link once its MTU is large enough for IPv6", async () => {
   const small = { ...plainHost, linksWithAdvertisedRoute: () => ["eth0"], smallLinks: () => ["eth0"] };
   const both = { ipv6: true, pools: [v4, v6] };
   const created = {
@@ -325,7 +325,7 @@ test("a link whose MTU has become large enough for IPv6 is no longer left out", 
   assert.deepEqual([now?.smallLinks, now?.node.number], [undefined, 1]);
 });
 
-test("the first endpoint is refused if the network would hide a subnet of the host", async () => {
+test("rejects the first endpoint if the network would shadow a host subnet", async () => {
   const subnet = { subnet: parsePrefix("10.88.0.0/16"), link: "eth0", joined: true };
   const first = async (more: Asked, bridgeKind?: string) => {
     const host = { ...plainHost, hostSubnets: () => [subnet], linkKind: () => bridgeKind };
@@ -356,13 +356,13 @@ const refusals: readonly (readonly [string, Asked, Partial<OverlayNode>, RegExp]
   ],
   ["the VNI 0", { options: { [overlayOption.vni]: "0" } }, {}, /one number from 1 to 16777214$/],
   [
-    "no word for communication",
+    "a non-boolean icc value",
     { options: { [bridgeOption.icc]: "maybe" } },
     {},
     /"maybe" should be true or false$/,
   ],
   [
-    "an address of one host",
+    "the host_ipv4 option",
     { options: { [bridgeOption.hostIpv4]: "192.0.2.1" } },
     {},
     /^unknown option "com.docker.network.host_ipv4" for driver overlay: it knows /,
@@ -371,7 +371,7 @@ const refusals: readonly (readonly [string, Asked, Partial<OverlayNode>, RegExp]
 ];
 
 for (const [what, more, node, words] of refusals)
-  test(`an overlay network with ${what} is refused`, async () => {
+  test(`rejects an overlay network with ${what}`, async () => {
     const driver = new OverlayDriver(plainHost, overlayFacts(node));
     const create = async () => {
       driver.checkNetwork(asked(more));
@@ -380,7 +380,7 @@ for (const [what, more, node, words] of refusals)
     await assert.rejects(create, (error) => isWeftError(error) && words.test(error.message));
   });
 
-test("a kernel without VXLAN is refused", () =>
+test("rejects an overlay network if the kernel has no VXLAN support", () =>
   assert.rejects(
     new OverlayDriver(
       { ...plainHost, parents: parentFacts({ missing: ["vxlan"] }) },
@@ -389,7 +389,7 @@ test("a kernel without VXLAN is refused", () =>
     /^WeftError: this kernel lacks vxlan, which an overlay network needs: load the module/,
   ));
 
-test("a kernel without ESP is refused only for an encrypted network", async () => {
+test("requires kernel ESP support only for encrypted networks", async () => {
   const driver = new OverlayDriver(
     { ...plainHost, parents: parentFacts({ missing: ["ESP"] }) },
     overlayFacts(),
@@ -401,7 +401,7 @@ test("a kernel without ESP is refused only for an encrypted network", async () =
   );
 });
 
-test("a lan network floods to each host with an endpoint, also its own, and cannot be closed", async () => {
+test("a lan network floods to hosts with a container or node endpoint, and rejects icc=false", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const lan = asked({ options: { [overlayOption.lan]: "" } });
   const network = { ...lan, answer: await driver.createNetwork(lan, []) };

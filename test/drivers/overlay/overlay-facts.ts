@@ -7,7 +7,7 @@ import {
 } from "../../../src/core/index.ts";
 import type { OverlayFacts, OverlayNode } from "../../../src/drivers/index.ts";
 
-/** Returns the facts of a node whose own address in each subnet is the number-th from the end. */
+/** Returns overlay facts for a test node. Node N takes the Nth address from the end of each subnet. */
 export function overlayFacts(more: Partial<OverlayNode> = {}): OverlayFacts {
   const node: OverlayNode = {
     vtep: parseAddress("192.0.2.1"),

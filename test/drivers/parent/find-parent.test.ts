@@ -33,7 +33,7 @@ const host = {
 };
 const facts = parentFacts(host);
 
-/** Looks for `parent`. Returns what was found, or the error as text. */
+/** Resolves `parent` and returns the result, or the error as a string. */
 function find(parent: string, use: ParentUse = "macvlan", given = facts): unknown {
   try {
     return findParent({ driver: use.split(" ")[0] ?? "", parent, use }, given);
@@ -63,7 +63,7 @@ const found: readonly (readonly [what: string, parent: string, answer: unknown])
     },
   ],
   [
-    "a VLAN sub-interface with a name of its own",
+    "a VLAN sub-interface with a custom name",
     "voice",
     { origin: "adopted", link: "voice", mtu: 1400, vlan: { parent: "eth0", id: 20, protocol: "802.1Q" } },
   ],
@@ -100,14 +100,14 @@ const found: readonly (readonly [what: string, parent: string, answer: unknown])
     },
   ],
   [
-    "a VLAN sub-interface of weft's that no network uses any more",
+    "an unused weft-created VLAN sub-interface",
     "eth1.7",
     { origin: "created", link: "eth1.7", mtu: 9000, vlan: { parent: "eth1", id: 7 }, ipv6Available: true },
   ],
 ];
 
 for (const [what, parent, answer] of found)
-  test(`finds a parent: ${what}`, () => assert.deepEqual(find(parent), answer));
+  test(`resolves a parent interface: ${what}`, () => assert.deepEqual(find(parent), answer));
 
 const refused: readonly (readonly [parent: string, use: ParentUse, refusal: RegExp])[] = [
   ["lo", "macvlan", /^INVALID_OPTION: loopback interface is not a valid macvlan parent link$/],
@@ -153,7 +153,7 @@ const refused: readonly (readonly [parent: string, use: ParentUse, refusal: RegE
 ];
 
 for (const [parent, use, refusal] of refused)
-  test(`refuses parent ${parent} for ${use}`, () => assert.match(String(find(parent, use)), refusal));
+  test(`rejects parent ${parent} for ${use}`, () => assert.match(String(find(parent, use)), refusal));
 
 const user = (use: ParentUse, link = "eth0"): ParentUser => ({
   network: "there",
@@ -165,7 +165,7 @@ const uses = ["macvlan", "macvlan passthru", "ipvlan", "bridge port"] as const;
 for (const there of uses)
   for (const asked of uses) {
     const together = there === "macvlan" && asked === "macvlan";
-    test(`a parent that serves ${there} can${together ? "" : "not"} serve ${asked} too`, () => {
+    test(`a parent used for ${there} can${together ? "" : "not"} also be used for ${asked}`, () => {
       const outcome = find("eth0", asked, parentFacts({ ...host, users: [user(there)] }));
       if (together) assert.deepEqual(outcome, { origin: "adopted", link: "eth0", mtu: 1500 });
       else
@@ -174,7 +174,7 @@ for (const there of uses)
     });
   }
 
-test("the message says why a parent cannot serve another network", () => {
+test("explains why a parent cannot be shared with another network", () => {
   const words = (there: ParentUse, asked: ParentUse) =>
     String(find("eth0", asked, parentFacts({ ...host, users: [user(there)] }))).replace(/.* eth0/, "");
   assert.equal(words("ipvlan", "ipvlan"), ": an interface can serve only one ipvlan network");
@@ -183,7 +183,7 @@ test("the message says why a parent cannot serve another network", () => {
   assert.equal(words("bridge port", "macvlan"), " (bridge port): it cannot serve macvlan at the same time");
 });
 
-test("links of other programs on a parent can exclude a network", () => {
+test("rejects a parent that has conflicting third-party child links", () => {
   const child = (kind: string) =>
     parentFacts({
       links: [
@@ -199,7 +199,7 @@ test("links of other programs on a parent can exclude a network", () => {
   assert.doesNotMatch(String(find("eth0", "bridge port", child("vlan"))), /:/);
 });
 
-test("the mode and flag of other programs' links on a parent count", () => {
+test("checks the mode and flag of third-party child links for conflicts", () => {
   const outcome = (use: ParentUse, kind: string, onParent: HostLink["onParent"], spec?: IpvlanSpec) => {
     const other = hostLink("other", { kind, onParent, vlan: { parent: "eth0", id: 0, protocol: "802.1Q" } });
     const given = parentFacts({ links: [hostLink("eth0"), other] });
@@ -230,7 +230,7 @@ test("the mode and flag of other programs' links on a parent count", () => {
   assert.match(outcome("ipvlan", "ipvtap", undefined, ipvlan("l2")), /mode unknown and flag unknown/);
 });
 
-test("networks share a VLAN sub-interface that weft creates, with the recorded facts", () => {
+test("networks share a weft-created VLAN subinterface and its recorded settings", () => {
   const made = {
     origin: "created",
     link: "eth1.9",
@@ -246,7 +246,7 @@ test("networks share a VLAN sub-interface that weft creates, with the recorded f
   );
 });
 
-test("a VLAN is found under any name of the link below it", () => {
+test("finds an existing VLAN under any altname of its parent link", () => {
   const altnames = { enp0s8: "eth1", enp0s9: "eth0" };
   const made = (link: string) =>
     ({ origin: "created", link, mtu: 9000, vlan: { parent: "eth1", id: 9 }, ipv6Available: true }) as const;
@@ -256,12 +256,12 @@ test("a VLAN is found under any name of the link below it", () => {
   assert.equal(
     find("enp0s9.20", "macvlan", parentFacts({ ...host, altnames })),
     refusal(20, "eth0", "voice"),
-    "not weft's",
+    "created externally",
   );
   assert.equal(
     find("enp0s8.7", "macvlan", parentFacts({ ...host, altnames })),
     refusal(7, "eth1", "eth1.7"),
-    "weft's own, being deleted",
+    "created by weft and being deleted",
   );
   const users = [{ network: "there", use: "macvlan", parent: made("enp0s8.9") }] as const;
   const links = [...host.links, vlanLink("enp0s8.9", "eth1", 9, { ours: true })];
@@ -277,7 +277,7 @@ test("a VLAN is found under any name of the link below it", () => {
   }
 });
 
-test("weft does not create a VLAN sub-interface in place of a missing one that it did not create", () => {
+test("does not recreate a missing VLAN subinterface that was created externally", () => {
   const gone = (network: string, link: string): ParentUser => ({
     network,
     use: "macvlan",
@@ -292,7 +292,7 @@ test("weft does not create a VLAN sub-interface in place of a missing one that i
     );
 });
 
-test("the error for a missing kernel feature names the module", () => {
+test("reports which module provides a missing kernel feature", () => {
   const poor = parentFacts({ ...host, missing: ["802.1Q", "dummy"] });
   assert.match(String(find("eth0.30", "macvlan", poor)), /^FEATURE_MISSING: .*802.1Q.*module of 802.1Q/);
   assert.throws(
@@ -302,7 +302,7 @@ test("the error for a missing kernel feature names the module", () => {
   assert.doesNotMatch(
     String(find("eth0.10", "macvlan", poor)),
     /FEATURE/,
-    "an existing link needs no feature",
+    "an existing link skips the feature check",
   );
 });
 
@@ -317,7 +317,7 @@ test("a network without a parent gets a dummy link", () => {
   assert.equal(dummyParent("dm", id, undefined, facts).mtu, 1500);
 });
 
-test("parseVlanName reads every valid VLAN name and refuses other numbers", () => {
+test("parseVlanName accepts VLAN IDs 1-4094 and rejects the rest", () => {
   fc.assert(
     fc.property(
       fc.stringMatching(/^[a-z][a-z0-9.]{0,8}$/),

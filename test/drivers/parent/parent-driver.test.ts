@@ -41,7 +41,7 @@ async function made({ driver: name = "macvlan", ...more }: Asked, given = facts)
   return { driver, network: { ...network, answer: await driver.createNetwork(network) } };
 }
 
-/** Returns an endpoint with an address of the first subnet of each family. */
+/** Returns an endpoint with an address in the first subnet of each family. */
 function endpointOf({ pools }: Pick<DriverNetwork, "pools">, mac = true): DriverEndpoint {
   const families = new Set(pools.map(({ family }) => family));
   return {
@@ -56,7 +56,7 @@ function endpointOf({ pools }: Pick<DriverNetwork, "pools">, mac = true): Driver
   };
 }
 
-/** Returns the plan of an endpoint, one short line for each object. */
+/** Formats an endpoint's plan as one short line per object. */
 function lines(plan: readonly Wanted[]): string[] {
   return plan.map(({ object, effects = [] }) => {
     if (object.kind === "held") return object.id;
@@ -109,12 +109,12 @@ const plans: readonly (readonly [string, Asked, readonly string[]])[] = [
     [own, "disable_ipv6 = 1", "192.0.2.7/24", `up, announce ${mac}`],
   ],
   [
-    "a macvlan endpoint accepts router advertisements if the user named no IPv6 gateway",
+    "a macvlan endpoint accepts router advertisements if no IPv6 gateway is configured",
     both,
     [own, ...advertised, ...dual, `up, announce ${mac}`],
   ],
   [
-    "a macvlan endpoint ignores router advertisements if the user named an IPv6 gateway",
+    "a macvlan endpoint ignores router advertisements if an IPv6 gateway is configured",
     withGateway,
     [own, ...deaf, ...dual, `up, announce ${mac}`],
   ],
@@ -124,7 +124,7 @@ const plans: readonly (readonly [string, Asked, readonly string[]])[] = [
     [own, ...deaf, ...dual, `up, announce ${mac}`],
   ],
   [
-    "a macvlan endpoint in mode private with a smaller MTU",
+    "a macvlan endpoint honors private mode and a smaller MTU",
     { options: { macvlan_mode: "private", "com.docker.network.driver.mtu": "1400" } },
     [
       `eth0: macvlan eth0 private, mtu 1400, ${mac}`,
@@ -164,7 +164,7 @@ const plans: readonly (readonly [string, Asked, readonly string[]])[] = [
     ["eth0: ipvlan eth0 l3 vepa, mtu 1500", ...deaf, ...dual, "up"],
   ],
   [
-    "an ipvlan endpoint in mode l3s does the same",
+    "an ipvlan endpoint in l3s mode sends no announcement",
     ipvlan("l3s", { options: { ipvlan_flag: "private" } }),
     ["eth0: ipvlan eth0 l3s private, mtu 1500", "disable_ipv6 = 1", "192.0.2.7/24", "up"],
   ],
@@ -173,7 +173,7 @@ const plans: readonly (readonly [string, Asked, readonly string[]])[] = [
 for (const [what, asked, expected] of plans)
   test(what, async () => assert.deepEqual(await endpointLines(asked), expected));
 
-test("a kernel without IPv6 gets no IPv6 settings, and one before 5.12 no metric for advertised routes", async () => {
+test("omits IPv6 sysctls on a kernel without IPv6, and ra_defrtr_metric before Linux 5.12", async () => {
   const links = [hostLink("eth0")];
   assert.deepEqual(await endpointLines({}, parentFacts({ links, ipv6: false })), [
     own,
@@ -184,7 +184,7 @@ test("a kernel without IPv6 gets no IPv6 settings, and one before 5.12 no metric
   assert.deepEqual(old, [own, ...advertised.slice(0, 3), ...dual, `up, announce ${mac}`]);
 });
 
-test("the way out is the named gateway, or the link itself in mode l3; an internal network has none", async () => {
+test("the default route uses the gateway, is on-link in l3 mode and is omitted for internal networks", async () => {
   const gateways = {
     ipv6: true,
     pools: [pool("192.0.2.0/24", "192.0.2.1/24"), pool("198.51.100.0/24", "198.51.100.1/24"), six],
@@ -207,7 +207,7 @@ test("the way out is the named gateway, or the link itself in mode l3; an intern
   assert.deepEqual(await ways(ipvlan("l3s", { ...gateways, internal: true })), [true]);
 });
 
-test("nobody can join a network whose parent is gone", async () => {
+test("rejects a join if the parent interface is missing", async () => {
   const links = [hostLink("eth0")];
   const { driver, network } = await made({}, parentFacts({ links }));
   links.pop();
@@ -217,7 +217,7 @@ test("nobody can join a network whose parent is gone", async () => {
   );
 });
 
-test("a parent with host addresses cannot be used in mode passthru", async () => {
+test("rejects passthru mode on a parent that has host addresses", async () => {
   const asked = { options: { macvlan_mode: "passthru" } };
   const addresses: Record<string, string[]> = {};
   const given = parentFacts({ links: [hostLink("eth0")], addresses });
@@ -235,7 +235,7 @@ test("a parent with host addresses cannot be used in mode passthru", async () =>
   for (const mode of ["bridge", "private", "vepa"]) await made({ options: { macvlan_mode: mode } }, given);
 });
 
-test("underlay() describes where a network meets the physical segment", async () => {
+test("underlay() describes how a network attaches to the physical segment", async () => {
   const underlayOf = async (asked: Asked) => {
     const { driver, network } = await made(asked);
     return driver.underlay.of(network);
@@ -260,7 +260,7 @@ test("underlay() describes where a network meets the physical segment", async ()
   assert.equal(await underlayOf({ options: { parent: "" } }), undefined);
 });
 
-test("networks need no gateway address, and a network without a parent is internal", () => {
+test("skips gateway allocation and makes a network without a parent internal", () => {
   for (const make of Object.values(drivers)) {
     const needs = (options: Readonly<Record<string, string>>) =>
       make(facts).checkNetwork({ options, ipv4: true, ipv6: false });
@@ -270,7 +270,7 @@ test("networks need no gateway address, and a network without a parent is intern
   }
 });
 
-test("a new MTU of the parent is a new answer and changes the plans of endpoints", async () => {
+test("a parent MTU change updates the driver state and endpoint plans", async () => {
   const links = [hostLink("eth0")];
   const { driver, network } = await made(
     { options: { "com.docker.network.driver.mtu": "1400" } },
@@ -286,10 +286,10 @@ test("a new MTU of the parent is a new answer and changes the plans of endpoints
     return link?.object.kind === "link" ? link.object.mtu : undefined;
   };
   assert.equal(mtuWith(1300), 1300);
-  assert.equal(mtuWith(9000), 1400, "not more than the user asked for");
+  assert.equal(mtuWith(9000), 1400, "capped at the configured MTU");
 });
 
-test("a join with IPv6 fails if the parent's MTU is too small for it, but not if it is only below the network's", async () => {
+test("an IPv6 join fails only when the parent MTU drops below 1280", async () => {
   const links = [hostLink("eth0")];
   const given = parentFacts({ links });
   const options = { "com.docker.network.driver.mtu": "1400" };
@@ -309,7 +309,7 @@ test("a join with IPv6 fails if the parent's MTU is too small for it, but not if
   }
 });
 
-test("the error for a missing kernel feature names the module", async () => {
+test("reports which module provides a missing kernel feature", async () => {
   const links = [hostLink("eth0")];
   for (const driver of ["macvlan", "ipvlan"] as const)
     await assert.rejects(

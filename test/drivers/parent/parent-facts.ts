@@ -2,7 +2,7 @@ import { parseInterfaceAddress, parseMac } from "../../../src/core/index.ts";
 import type { ParentFacts, ParentUser } from "../../../src/drivers/index.ts";
 import type { HostLink } from "../../../src/facts/index.ts";
 
-/** Returns a hardware link that is up and not a port of a bridge. */
+/** Returns a physical link that is up and not attached to a bridge. */
 export function hostLink(name: string, more: Partial<HostLink> = {}): HostLink {
   const mac = parseMac("02:00:00:00:00:aa");
   return {
@@ -18,7 +18,7 @@ export function hostLink(name: string, more: Partial<HostLink> = {}): HostLink {
   };
 }
 
-/** Returns the facts of a host with the given links and networks. `missing` are features that its kernel lacks. */
+/** Builds host facts from the given links and networks. `missing` lists absent kernel features. */
 export function parentFacts({
   links = [],
   altnames = {},
@@ -29,7 +29,7 @@ export function parentFacts({
   ranks = true,
 }: {
   readonly links?: readonly HostLink[];
-  /** Alternative names of links, with the real names. */
+  /** Maps interface altnames to primary names. */
   readonly altnames?: Readonly<Record<string, string>>;
   readonly users?: readonly ParentUser[];
   /** Addresses by link. */

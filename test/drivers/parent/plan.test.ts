@@ -27,7 +27,7 @@ const ipv6Off = {
 const foreign = { kind: "link", netns: "host", name: "eth0", spec: { type: "adopted" } };
 
 const plans: readonly (readonly [string, ParentAnswer, readonly unknown[]])[] = [
-  ["an adopted link is only wanted, not created", adopted, [foreign]],
+  ["an adopted link is referenced but not created", adopted, [foreign]],
   [
     "a VLAN sub-interface is created and brought up, without IPv6 for the host itself",
     made,
@@ -62,7 +62,7 @@ const plans: readonly (readonly [string, ParentAnswer, readonly unknown[]])[] = 
     ],
   ],
   [
-    "a dummy link is created and brought up, also by a kernel without IPv6",
+    "a dummy link is created and brought up, even on a kernel without IPv6",
     dummy,
     [
       { kind: "link", netns: "host", name: "dm-1", mtu: 1400, spec: { type: "dummy" } },
@@ -79,7 +79,7 @@ for (const [what, answer, objects] of plans)
     ),
   );
 
-test("refreshParent follows the MTU of the parent, or of the link below weft's VLAN sub-interface", () => {
+test("refreshParent tracks the MTU of the parent, or of a weft-created VLAN's lower link", () => {
   const own = hostLink("eth0.10", { mtu: 1500, ours: true });
   const facts = parentFacts({ links: [hostLink("eth0", { mtu: 9000 }), own] });
   assert.deepEqual(refreshParent(made, asked, facts), { ...made, mtu: 9000 });
@@ -87,13 +87,13 @@ test("refreshParent follows the MTU of the parent, or of the link below weft's V
   assert.equal(refreshParent(dummy, asked, facts), dummy);
 });
 
-test("refreshParent replaces an alternative name of the link below by its real name", () => {
+test("refreshParent resolves the lower link's altname to its primary name", () => {
   const facts = parentFacts({ links: [hostLink("eth0")], altnames: { enp0s8: "eth0" } });
   const recorded: ParentAnswer = { ...made, vlan: { parent: "enp0s8", id: 10 } };
   assert.deepEqual(refreshParent(recorded, asked, facts), made);
 });
 
-test("refreshParent returns the same answer if nothing changed or the link is gone", () => {
+test("refreshParent returns its input if nothing changed or the link is gone", () => {
   const vlan = { parent: "eth0", id: 4, protocol: "802.1Q" } as const;
   const given = parentFacts({ links: [hostLink("eth0"), hostLink("voice", { kind: "vlan", vlan })] });
   const voice: ParentAnswer = { origin: "adopted", link: "voice", mtu: 1500, vlan };
@@ -168,7 +168,7 @@ const replacements: readonly (readonly [
 ];
 
 for (const [what, answer, links, one, addresses = []] of replacements)
-  test(`another program's link has replaced weft's VLAN sub-interface: ${what}`, () => {
+  test(`handles an external link replacing weft's VLAN subinterface: ${what}`, () => {
     const given = parentFacts({ links: [hostLink("eth0"), ...links], addresses: { "eth0.10": addresses } });
     assert.deepEqual(refreshParent(made, one, given), answer);
   });

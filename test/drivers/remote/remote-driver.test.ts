@@ -10,7 +10,7 @@ import { type Id, parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { RemoteDriver } from "../../../src/drivers/index.ts";
 import { Plugin } from "../../../src/plugins/index.ts";
 
-/** Runs `work` with the driver of a plugin that answers by `answers`. `calls` gets all other calls. */
+/** Runs `work` against a stub plugin that serves `answers` and logs all other requests in `calls`. */
 async function withPlugin(
   answers: Readonly<Record<string, object>>,
   work: (driver: RemoteDriver, calls: unknown[]) => Promise<void>,
@@ -44,7 +44,7 @@ async function withPlugin(
 const activation = { "/Plugin.Activate": { Implements: ["NetworkDriver"] } };
 const network = { name: "n", options: { color: "red" }, internal: false, ipv4: true, ipv6: true };
 
-test("a plugin that spans hosts is told once of each host of the cluster, and of its end", () =>
+test("notifies a global plugin once when each host joins or leaves the cluster", () =>
   withPlugin({ ...activation, GetCapabilities: { Scope: "global" } }, async (driver, calls) => {
     const self = { address: parseAddress("192.0.2.1"), isSelf: true };
     const other = { address: parseAddress("192.0.2.2"), isSelf: false };
@@ -60,7 +60,7 @@ test("a plugin that spans hosts is told once of each host of the cluster, and of
     ]);
   }));
 
-test("a plugin of one host is told of no other", () =>
+test("sends no discovery events to a plugin with local connectivity scope", () =>
   withPlugin(
     { ...activation, GetCapabilities: { Scope: "global", ConnectivityScope: "local" } },
     async (driver, calls) => {
@@ -69,7 +69,7 @@ test("a plugin of one host is told of no other", () =>
     },
   ));
 
-test("a plugin can do without gateways", () =>
+test("a plugin can opt out of gateway allocation", () =>
   withPlugin(
     {
       ...activation,
@@ -79,9 +79,9 @@ test("a plugin can do without gateways", () =>
     async (driver) => assert.deepEqual(await driver.checkNetwork(network), { skipGateway: [6] }),
   ));
 
-test("a plugin of global scope is asked to allocate a network with the user's options, and to free it", () =>
+test("calls AllocateNetwork with the user's options, then FreeNetwork, on a global plugin", () =>
   withPlugin({ ...activation, GetCapabilities: { Scope: "global" } }, async (driver, calls) => {
-    const id = "7".repeat(64) as Id; // 64 hexadecimal digits
+    const id = "7".repeat(64) as Id; // 64 hex digits
     const pools = [
       { family: 4, addressSpace: "all", pool: parsePrefix("10.7.0.0/24"), auxAddresses: {} },
     ] as const;
@@ -98,7 +98,7 @@ test("a plugin of global scope is asked to allocate a network with the user's op
     ]);
   }));
 
-test("a plugin that only connects hosts has the scope local", () =>
+test("a local plugin with global connectivity scope still has local scope", () =>
   withPlugin(
     { ...activation, GetCapabilities: { Scope: "local", ConnectivityScope: "global" } },
     async (driver) => assert.equal(await driver.askScope(), "local"),

@@ -4,14 +4,14 @@ import { until } from "../until.ts";
 import { hasLinkLocal, joinToHost } from "../uplink.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** Whether the sandbox `client` reaches an address. Its router may still be starting. */
+/** Pings `address` from the `client` container. May fail while the router is still starting. */
 async function isReached(daemon: TestDaemon, address: string): Promise<boolean> {
   const ping = ["busybox", "ping", "-c", "1", "-W", "1", address];
   return (await daemon.weft("exec", "client", ...ping)).status === 0;
 }
 
 suite("addresses", () => {
-  test("a network cannot take the subnet of the host's uplink, unless the user insists", () =>
+  test("rejects a network on the host's uplink subnet unless overlap is explicitly allowed", () =>
     withDaemon(
       async (daemon) => {
         const routes = () => daemon.netns.exec("ip", "route", "show", "dev", "up0");
@@ -37,7 +37,7 @@ suite("addresses", () => {
       { prepare: joinToHost },
     ));
 
-  test("the commands in the refusal of the uplink's subnet put containers on that LAN", async () => {
+  test("the commands suggested by the uplink overlap error put containers on that LAN", async () => {
     const follow = async (daemon: TestDaemon, command: string, reached: readonly string[]) => {
       await daemon.ok(...command.split(" ").slice(1));
       await daemon.ok("run", "-d", "--name", "client", "--network", "lan", "--rootfs", "/", "sleep", "1000");
@@ -48,7 +48,7 @@ suite("addresses", () => {
     const joinWithRouter: typeof joinToHost = async (host) => {
       await joinToHost(host);
       host.netns.exec("ip", "route", "add", "default", "via", "192.0.2.2");
-      host.netns.exec("ip", "address", "add", "192.0.2.200/24", "dev", "up0"); // it has to move too
+      host.netns.exec("ip", "address", "add", "192.0.2.200/24", "dev", "up0"); // must move too
     };
     let [macvlan, move, bridge] = ["", "", ""];
     await withDaemon(
@@ -62,23 +62,23 @@ suite("addresses", () => {
       },
       { prepare: joinWithRouter },
     );
-    // The host's own bridge has to be there before the daemon, or it would count as something that weft has left.
+    // Create the host's bridge before the daemon starts, or the leak check would blame weft for it.
     await withDaemon((daemon) => follow(daemon, bridge, ["192.0.2.2", "2001:db8::2", "192.0.2.1"]), {
       prepare: async (host) => {
         await joinWithRouter(host);
         host.netns.exec("sh", "-c", move);
         await until("the bridge is up", () => hasLinkLocal(host.netns, "br-lan"));
         await until(
-          "its addresses are in use",
+          "the bridge's addresses are no longer tentative",
           () => !host.netns.exec("ip", "address").includes("tentative"),
         );
       },
     });
   });
 
-  test("the address that a stopped sandbox has named goes to others last, and its start names the holder", () =>
+  test("allocates a stopped container's static IP last, and reports the new owner on a conflict", () =>
     withDaemon(async (daemon) => {
-      await daemon.ok("network", "create", "--subnet", "10.9.0.0/29", "net"); // .2 to .6 are for sandboxes
+      await daemon.ok("network", "create", "--subnet", "10.9.0.0/29", "net"); // usable range: .2 to .6
       const run = (name: string, ...options: readonly string[]) =>
         daemon.ok(
           "run",
@@ -111,7 +111,7 @@ suite("addresses", () => {
       await daemon.ok("start", "fixed");
     }));
 
-  test("a sandbox can be the gateway of its network", () =>
+  test("a container can act as its network's gateway", () =>
     withDaemon(async (daemon) => {
       const beyond = "198.51.100.9";
       const serve = `ip address add ${beyond}/32 dev lo && exec sleep 1000`;
@@ -130,13 +130,13 @@ suite("addresses", () => {
           waysOut.map((one) => one.split(" proto")[0]).filter((one) => one !== ""),
           ways,
         );
-        await until("the router answers", () => isReached(daemon, beyond));
+        await until("the router responds", () => isReached(daemon, beyond));
         const second = await daemon.weft(...router);
         assert.match(second.stderr, /Address already in use: 10\.9\.0\.2 belongs to sandbox /);
         await daemon.ok("restart", "-t", "0", id);
         await daemon.ok("stop", "-t", "0", id);
         await daemon.ok("start", id);
-        await until("the router answers", () => isReached(daemon, beyond));
+        await until("the router responds", () => isReached(daemon, beyond));
         await daemon.kill();
         await daemon.start();
         assert.equal(await daemon.ok("drift"), "");

@@ -8,22 +8,22 @@ import { makeBusyboxRoot } from "../../runtime/busybox-root.ts";
 import { until } from "../until.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
-/** A hostile user who is root in sandboxes with the default capabilities and controls their root folder. */
+/** A malicious user who is root in containers with default capabilities and controls their rootfs. */
 export interface Attacker {
-  /** The folder that is `/` in the sandboxes. It contains busybox and perl. */
+  /** The containers' root filesystem, containing busybox and perl. */
   readonly rootfs: string;
-  /** Options of `weft run` for such a sandbox. The sandbox sees {@link shared} as /shared. */
+  /** `weft run` flags for an attacker container. They mount {@link shared} at /shared. */
   readonly options: readonly string[];
-  /** The folder through which the attacker and the test exchange notes. */
+  /** A directory for exchanging files between the attacker and the test. */
   readonly shared: string;
-  /** A file on the host that no sandbox may read. */
+  /** A host file that no container should be able to read. */
   readonly secretFile: string;
 }
 
-/** The content of this file. */
+/** The contents of the secret file. */
 const secret = "the host's secret";
 
-/** Creates the attacker's folders and the secret file. */
+/** Creates the attacker's directories and the secret file. */
 export function makeAttacker({ folder }: TestDaemon): Attacker {
   const rootfs = makeBusyboxRoot(folder);
   addPerl(rootfs);
@@ -34,14 +34,14 @@ export function makeAttacker({ folder }: TestDaemon): Attacker {
   return { rootfs, shared, secretFile, options: ["--rootfs", rootfs, "-v", `${shared}:/shared`] };
 }
 
-/** Perl can make any system call without further modules. */
+/** Installs Perl, which can make arbitrary system calls without extra modules. */
 function addPerl(rootfs: string): void {
   const perl = findProgram("perl");
   copyFileSync(perl, join(rootfs, "bin/perl"));
   addLibraries(rootfs, perl);
 }
 
-/** Copies the libraries of a host's program to a root folder. */
+/** Copies a host binary's shared libraries into `rootfs`. */
 export function addLibraries(rootfs: string, program: string): void {
   const { stdout } = spawnSync("ldd", [program], { encoding: "utf8" });
   for (const library of stdout.match(/\/\S+/g) ?? []) {
@@ -50,33 +50,30 @@ export function addLibraries(rootfs: string, program: string): void {
   }
 }
 
-/** Waits for a note from the attacker and returns its text. */
+/** Waits for the attacker to write a file in the shared directory and returns its contents. */
 export async function noteOf({ shared }: Attacker, name: string): Promise<string> {
   const file = join(shared, name);
   await until(`the attacker wrote ${name}`, () => existsSync(file) && readFileSync(file).length > 0);
   return readFileSync(file, "utf8").trim();
 }
 
-/**
- * A time limit in ms. It is much longer than any command takes, and shorter than the 45 seconds for which a file lease
- * can block others.
- */
+/** Far longer than any command needs, but shorter than the kernel's 45 s lease break time. */
 const patienceMs = 25_000;
 
-/** Runs the command line. Fails if it does not end in time. */
+/** Runs a weft command and fails the test if it times out. */
 export async function inTime(daemon: TestDaemon, ...args: readonly string[]): Promise<Ended> {
   const weft = daemon.open(...args);
   const timer = setTimeout(() => weft.child.kill("SIGKILL"), patienceMs);
   try {
     const ended = await weft.end();
-    assert.notEqual(ended.status, null, `weft ${args.join(" ")} did not end in time`);
+    assert.notEqual(ended.status, null, `weft ${args.join(" ")} timed out`);
     return ended;
   } finally {
     clearTimeout(timer);
   }
 }
 
-/** Like {@link inTime}, but also fails if the command fails. */
+/** Like {@link inTime}, but also requires exit code 0. */
 export async function okInTime(daemon: TestDaemon, ...args: readonly string[]): Promise<string> {
   const { status, stdout, stderr } = await inTime(daemon, ...args);
   assert.equal(status, 0, `weft ${args.join(" ")}: ${stderr}`);

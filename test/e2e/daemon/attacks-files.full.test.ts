@@ -9,9 +9,9 @@ import { until } from "../until.ts";
 import { inTime, makeAttacker, noteOf, okInTime } from "./attacker.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-suite("attacks by files", () => {
-  // Covers CVE-2019-19921 and similar attacks, in which a mount for /proc or below ends up elsewhere.
-  test("/proc/sys stays read-only even if the root folder changes while sandboxes start", () =>
+suite("filesystem attacks", () => {
+  // Covers CVE-2019-19921 and similar attacks that redirect a mount at or under /proc.
+  test("/proc/sys stays read-only when symlink swaps in the rootfs race with container startup", () =>
     withDaemon(async (daemon) => {
       const { rootfs, shared, options } = makeAttacker(daemon);
       for (const name of ["proc", "sys"]) mkdirSync(join(rootfs, name));
@@ -31,22 +31,22 @@ suite("attacks by files", () => {
       const attack = spawn("perl", ["-e", swapping, rootfs], { stdio: ["ignore", "pipe", "inherit"] });
       try {
         await once(attack.stdout, "data");
-        // Opens a setting of the whole host for writing, without writing.
+        // Opens a host-wide sysctl for writing, without modifying it.
         const program = "(: >> /proc/sys/kernel/core_pattern && echo writable) >> /shared/said 2>&1";
         const names = Array.from({ length: 10 }, (_, i) => `box${i}`);
         await Promise.all(
           names.map((name) => daemon.ok("run", "-d", "--name", name, ...options, "sh", "-c", program)),
         );
-        await until("all sandboxes have tried", () => said().length === names.length);
+        await until("all containers have tried", () => said().length === names.length);
         await daemon.ok("start", ...names);
-        await until("all sandboxes have tried again", () => said().length === 2 * names.length);
+        await until("all containers have tried again", () => said().length === 2 * names.length);
         for (const line of said()) assert.match(line, /Read-only file system/);
       } finally {
         attack.kill("SIGKILL");
       }
     }));
 
-  test("a sandbox cannot block others by leases on its hosts, resolv.conf and hostname files of a terabyte", () =>
+  test("a container cannot block the daemon with leased 1 TB hosts, resolv.conf and hostname files", () =>
     withDaemon(async (daemon) => {
       const attacker = makeAttacker(daemon);
       const attack = `
@@ -67,7 +67,7 @@ suite("attacks by files", () => {
       await assertUsable(daemon, attacker.options);
     }));
 
-  test("a sandbox that fills the disk through its hosts file is repaired, which frees the disk", () =>
+  test("drift repair frees the disk after a container fills it through /etc/hosts", () =>
     withDaemon(
       async (daemon) => {
         const { options } = makeAttacker(daemon);
@@ -80,7 +80,7 @@ suite("attacks by files", () => {
       { root: "disk/root", prepare: mountDisk },
     ));
 
-  test("a user file cannot block others if it is a FIFO, endless, leased or a link to the host", () =>
+  test("/etc/passwd cannot block the daemon by being a FIFO, huge, leased or a symlink to the host", () =>
     withDaemon(async (daemon) => {
       const { options, secretFile } = makeAttacker(daemon);
       const attacks = {
@@ -89,7 +89,8 @@ suite("attacks by files", () => {
         outside: `rm /etc/passwd; ln -s /proc/1/root/../../..${secretFile} /etc/passwd`,
         held: `exec perl -e 'open($f, "<", "/etc/passwd"); fcntl($f, 1024, 1); $SIG{IO} = "IGNORE"; sleep 1000'`,
       };
-      // Wait for every case, so that a failure does not tear down the daemon while other containers are starting.
+      // Wait for every case, so that a failure does not tear down the daemon while other containers are
+      // starting.
       const results = await Promise.allSettled(
         Object.entries(attacks).map(async ([name, attack]) => {
           const program = ["sh", "-c", `(${attack}) & sleep 1000`];
@@ -108,7 +109,7 @@ suite("attacks by files", () => {
     }));
 });
 
-/** `weft drift` reports the changed files of the sandbox named box, and repairs them. */
+/** Asserts that `weft drift` reports and repairs the modified files of container `box`. */
 async function assertMendable(daemon: TestDaemon): Promise<void> {
   const { status, stdout } = await inTime(daemon, "drift");
   assert.equal(status, 1);
@@ -117,7 +118,7 @@ async function assertMendable(daemon: TestDaemon): Promise<void> {
   assert.match(await okInTime(daemon, "drift", "--repair"), /repaired file .*\/hosts/);
 }
 
-/** Other sandboxes can start, and the sandbox named box can be stopped, started and removed. */
+/** Asserts that other containers can start and that `box` can be stopped, started and removed. */
 async function assertUsable(daemon: TestDaemon, options: readonly string[]): Promise<void> {
   await okInTime(daemon, "run", "--rm", ...options, "true");
   await okInTime(daemon, "stop", "-t", "0", "box");
@@ -125,7 +126,7 @@ async function assertUsable(daemon: TestDaemon, options: readonly string[]): Pro
   await okInTime(daemon, "rm", "-f", "box");
 }
 
-/** Mounts a small disk for the daemon's root folder. */
+/** Mounts a small tmpfs for the daemon's root directory. */
 function mountDisk({ folder }: TestDaemon): void {
   const disk = join(folder, "disk");
   mkdirSync(disk);

@@ -9,8 +9,8 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const netAdmin = ["--cap-add", "NET_ADMIN"];
 
 /**
- * Sends netlink requests that name the host's namespace, and prints the errno of each. That namespace has the id 0 once
- * the container has looked at its veth. The numbers are those of include/uapi/linux/{rtnetlink,if_link}.h.
+ * Sends netlink requests that target the host namespace and prints each errno. The host gets nsid 0 once the
+ * container queries its veth. Constants are from include/uapi/linux/{rtnetlink,if_link}.h.
  */
 const attack = String.raw`
   socket(my $socket, 16, 3, 0) or die "socket: $!";
@@ -33,7 +33,7 @@ const attack = String.raw`
   print ", delete ", ask($delete, $acknowledge, "victim", $target);
 `;
 
-/** EACCES and EPERM. */
+/** 13 is EACCES and 1 is EPERM. */
 const refused = "read 13, add 1, veth 1, delete 13";
 
 function attackedLinks({ netns }: TestDaemon): readonly string[] {
@@ -41,7 +41,7 @@ function attackedLinks({ netns }: TestDaemon): readonly string[] {
 }
 
 suite("a container with NET_ADMIN", () => {
-  test("cannot read, add or delete the host's links, as a privileged one can", () =>
+  test("cannot read, add or delete host links, unlike a privileged container", () =>
     withDaemon(async (daemon) => {
       const { options } = makeAttacker(daemon);
       const perl = ["perl", "-e", attack];
@@ -67,7 +67,7 @@ suite("a container with NET_ADMIN", () => {
       for (const link of ["planted", "peer"]) daemon.netns.exec("ip", "link", "delete", link);
     }));
 
-  test("cannot join a sandbox without a user namespace, and does not lend its capability to a guest", () =>
+  test("cannot join a container that has no user namespace, or pass NET_ADMIN to one that joins it", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "plain", "--rootfs", "/", "sleep", "1000");
       await daemon.ok("run", "-d", "--name", "router", ...netAdmin, "--rootfs", "/", "sleep", "1000");
@@ -99,22 +99,22 @@ suite("a container with NET_ADMIN", () => {
       assert.match(stderr, /MKNOD will have no effect/);
     }));
 
-  test("sees no hidden folder, and cannot change the host's device files", () =>
+  test("cannot see masked directories or modify the host's device nodes", () =>
     withDaemon(async (daemon) => {
-      // The working directory gets a layer of its own, and contains weft's root folder.
+      // The working directory gets its own overlay layer and contains weft's root directory.
       const run = ["run", "--rm", ...netAdmin, "-w", daemon.folder, "--rootfs", "/"];
       assert.match(await daemon.ok(...run, "ls"), /daemon\.log/);
       assert.equal(await daemon.ok(...run, "ls", "-A", daemon.root), "");
       const files = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"];
       const changeTimes = () => files.map((file) => statSync(file).ctimeMs);
       const before = changeTimes();
-      // This is the mode that they have, so a successful attack does no harm.
+      // The files already have mode 666, so a successful attack does no harm.
       const script = `chmod 666 ${files.join(" ")} /proc/self/fd/0 /proc/keys; cat && echo >/dev/null && echo ended`;
       assert.equal(await daemon.ok(...run, "sh", "-c", script), "ended");
       assert.deepEqual(changeTimes(), before);
     }));
 
-  test("has its own network, names, published ports, and the options of every container", () =>
+  test("can configure its network and still use DNS, published ports and standard run options", () =>
     withDaemon(async (daemon) => {
       const page = join(daemon.root, "run", "pages", "index.html"); // on a mount with nosuid, nodev and noexec
       mkdirSync(dirname(page));
@@ -139,7 +139,7 @@ suite("a container with NET_ADMIN", () => {
       assert.equal(await daemon.ok("exec", "web", "sh", "-c", facts), "1234\n5678\n99\nexample.org\nhello");
       const fetch = ["busybox", "wget", "-q", "-O", "-"] as const;
       await until(
-        "the server answers",
+        "the server responds",
         async () => (await daemon.weft("exec", "web", ...fetch, "http://web")).status === 0,
       );
       assert.equal(daemon.netns.exec(...fetch, "http://127.0.0.1:8080").trim(), "hello");

@@ -7,12 +7,12 @@ import { findProgram } from "../../peers/programs.ts";
 import { type Attacker, addLibraries, makeAttacker, noteOf } from "./attacker.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** Tries to read the host's secret through the parents of the working directory. */
+/** A command that tries to read the host's secret by path traversal from the working directory. */
 const readUpwards = ({ secretFile }: Attacker) => ["cat", `../../../../../../../..${secretFile}`];
 
-suite("attacks on the runtime", () => {
-  // Covers CVE-2024-21626: the process that starts a command may still have a folder of the host open.
-  test("links in place of the working directory or the command do not lead to the host", () =>
+suite("attacks on the OCI runtime", () => {
+  // CVE-2024-21626: the runtime may leak a file descriptor for a host directory into the container.
+  test("a symlinked working directory or executable cannot escape to the host", () =>
     withDaemon(async (daemon) => {
       const attacker = makeAttacker(daemon);
       const descriptors = Array.from({ length: 8 }, (_, i) => `/proc/self/fd/${i + 3}`);
@@ -29,7 +29,7 @@ suite("attacks on the runtime", () => {
       for (const { stdout } of said) assert.equal(stdout, "");
     }));
 
-  test("a process that enters a sandbox does not expose the host, even if its working directory is replaced", () =>
+  test("exec does not expose the host, even if the container swaps the working directory for a symlink", () =>
     withDaemon(async (daemon) => {
       const attacker = makeAttacker(daemon);
       const attack = `
@@ -58,13 +58,13 @@ suite("attacks on the runtime", () => {
       assert.ok(!existsSync(join(shared, "reached")));
     }));
 
-  // Covers CVE-2019-5736: the kernel runs the runtime's own program as the interpreter of a script.
-  test("a sandbox cannot overwrite the runtime's program when the runtime enters it", () =>
+  // CVE-2019-5736: a script can make the kernel run the runtime binary as its interpreter.
+  test("a container cannot overwrite the runtime binary during exec", () =>
     withOwnRuntime(async (daemon, runtime) => {
       const attacker = makeAttacker(daemon);
       const before = readFileSync(runtime);
       addLibraries(attacker.rootfs, runtime);
-      execFileSync("mkfifo", [join(attacker.shared, "hold")]); // delays the program until it is found
+      execFileSync("mkfifo", [join(attacker.shared, "hold")]); // blocks runc until the attack finds it
       const script = "#!/proc/self/exe --log=/shared/hold\n";
       writeFileSync(join(attacker.rootfs, "bin/victim"), script, { mode: 0o755 });
       const attack = `
@@ -87,10 +87,10 @@ suite("attacks on the runtime", () => {
       const entering = daemon.weft("exec", "box", "victim");
       assert.match(await noteOf(attacker, "overwriting"), /^refused/);
       assert.notEqual((await entering).status, 0);
-      assert.ok(readFileSync(runtime).equals(before), "the program is unchanged");
+      assert.ok(readFileSync(runtime).equals(before), "the runtime binary is unchanged");
     }));
 
-  test("signals from a sandbox do not leave it, and cannot make exec report a wrong exit status", () =>
+  test("a container cannot signal host processes or make exec report the wrong exit code", () =>
     withDaemon(async (daemon) => {
       const attacker = makeAttacker(daemon);
       const bystander = spawn("sleep", ["1000"], { stdio: "ignore" });
@@ -108,7 +108,7 @@ suite("attacks on the runtime", () => {
         const runSome = () => Promise.all([1, 2, 3].map(() => daemon.weft("exec", "box", ...program)));
         for (const { status, stdout } of await runSome()) assert.deepEqual([status, stdout], [7, "ran\n"]);
         writeFileSync(join(shared, "deadly"), "");
-        // Root in a sandbox can end additional programs, even before they start. exec then reports this.
+        // Root in the container can kill exec processes, even before they start. exec must report that.
         for (const { status, stdout } of await runSome())
           assert.ok(
             stdout === "ran\n" ? status === 7 : status === 125 || status === 138,
@@ -121,7 +121,7 @@ suite("attacks on the runtime", () => {
       }
     }));
 
-  test("keyrings and devices of the host are out of reach, and /sys is read-only, even on the host's network", () =>
+  test("blocks host keyrings and devices and keeps /sys read-only, even with host networking", () =>
     withDaemon(async (daemon) => {
       const { options } = makeAttacker(daemon);
       const calls = process.arch === "arm64" ? [217, 218, 219] : [248, 249, 250]; // add_key, request_key, keyctl
@@ -140,7 +140,7 @@ suite("attacks on the runtime", () => {
     }));
 });
 
-/** Runs `work` with a daemon that uses a copy of the runtime, so that an attack cannot damage the real one. */
+/** Runs `work` with a daemon that uses a copy of runc, so an attack cannot damage the real binary. */
 async function withOwnRuntime(work: (daemon: TestDaemon, runtime: string) => Promise<void>): Promise<void> {
   const { PATH } = process.env;
   let runtime = "";

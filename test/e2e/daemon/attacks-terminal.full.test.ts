@@ -8,7 +8,7 @@ import { makeAttacker, noteOf, okInTime } from "./attacker.ts";
 import { Terminal } from "./terminal.ts";
 import { withDaemon } from "./test-daemon.ts";
 
-/** A program that keeps its terminal open and tries to use it after the other programs have left. */
+/** A script that keeps its terminal open and tries to use it after the client has disconnected. */
 const lurk = `#!/bin/perl
   my ($name) = @ARGV;
   sub note { open(my $note, ">", "/shared/$_[0]"); print $note "$_[1]."; }
@@ -38,7 +38,7 @@ const lurk = `#!/bin/perl
 `;
 
 suite("attacks on an administrator's terminal", () => {
-  test("programs that run -it, exec -it and exec -i leave behind cannot read the terminal, write to it or type on it", () =>
+  test("processes left behind by run -it, exec -it and exec -i cannot read, write or inject terminal input", () =>
     withDaemon(async (daemon) => {
       const attacker = makeAttacker(daemon);
       const { options, rootfs, shared } = attacker;
@@ -49,7 +49,7 @@ suite("attacks on an administrator's terminal", () => {
          weft exec -i box lurk pipes; echo alone; read line; echo "typed: $line"`,
       );
       await terminal.shows("run is here");
-      terminal.type("\x10\x11"); // ctrl-p, ctrl-q: detaches and leaves the command running
+      terminal.type("\x10\x11"); // ctrl-p, ctrl-q: detach, leaving the container running
       await terminal.shows("exec is here");
       await terminal.shows("alone");
       const names = ["run", "exec", "pipes"];
@@ -62,7 +62,7 @@ suite("attacks on an administrator's terminal", () => {
       assert.doesNotMatch(terminal.shown, /INTRUDER/);
     }));
 
-  test("a stopped client does not delay the end of a command or its exit status", () =>
+  test("a suspended client does not block container exit and still gets the exit code", () =>
     withDaemon(async (daemon) => {
       const { options } = makeAttacker(daemon);
       const program = '$SIG{TERM} = sub { exit 3 }; for (;;) { syswrite(STDOUT, "much\\n" x 1000); }';
@@ -72,7 +72,7 @@ suite("attacks on an administrator's terminal", () => {
       try {
         const log = join(daemon.root, "containers", (await daemon.client.container("loud")).Id, "log");
         await until(
-          "nobody reads the command's output",
+          "the container's output stalls",
           stayed(() => statSync(log).size),
         );
         await okInTime(daemon, "kill", "-s", "TERM", "loud");
@@ -86,7 +86,7 @@ suite("attacks on an administrator's terminal", () => {
     }));
 });
 
-/** Returns true if a value stays the same for 20 checks. */
+/** Returns a predicate that becomes true once the value is unchanged for 20 consecutive polls. */
 function stayed(look: () => number): () => boolean {
   let [last, times] = [look(), 0];
   return () => {

@@ -11,7 +11,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const names = async ({ client }: TestDaemon) => (await client.networks()).map(({ Name }) => Name).sort();
 const data = ({ root }: TestDaemon) => join(root, "store/data.mdb");
 
-/** Returns the output of `weft up` when the daemon does not start. */
+/** Asserts that `weft up` fails with a one-line error, and returns its stderr. */
 async function refusal(daemon: TestDaemon): Promise<string> {
   const { status, stderr } = await daemon.weft("up", "--netns", daemon.netns.path, ...daemon.folders);
   assert.equal(status, 1);
@@ -19,10 +19,7 @@ async function refusal(daemon: TestDaemon): Promise<string> {
   return stderr;
 }
 
-/**
- * Returns the output of a daemon that a supervisor such as systemd starts again after a signal ended it during its
- * start.
- */
+/** Simulates a supervisor restarting a daemon that was killed during startup. Returns its stderr. */
 async function refusalAfterSignal(daemon: TestDaemon): Promise<string> {
   writeFileSync(join(daemon.run, "starting"), "");
   const { status, stderr } = await daemon.weft("daemon", "--netns", daemon.netns.path, ...daemon.folders);
@@ -30,11 +27,11 @@ async function refusalAfterSignal(daemon: TestDaemon): Promise<string> {
   return stderr;
 }
 
-suite("the care of a host", () => {
-  test("drift finds what another program removed, and repair restores it", () =>
+suite("host maintenance", () => {
+  test("drift detects flushed nftables rules, and --repair restores them", () =>
     withDaemon(
       async (daemon) => {
-        // Self-repair is off, so that the command has something to repair.
+        // Disable self-repair so that `drift --repair` has something to fix.
         const config = join(daemon.folder, "config.json");
         writeFileSync(config, JSON.stringify({ "weft-self-repair": false }));
         await daemon.start("--config", config);
@@ -52,16 +49,16 @@ suite("the care of a host", () => {
       { started: false },
     ));
 
-  test("forwarding that another program turns off is turned on again, on the host and on a network's bridge", () =>
+  test("re-enables IP forwarding on the host and on a bridge after another process disables it", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("network", "create", "--ipv6", "-o", "com.docker.network.bridge.name=front", "front");
       for (const key of ["ipv4.ip_forward", "ipv4.conf.front.forwarding", "ipv6.conf.all.forwarding"]) {
         daemon.netns.exec("sysctl", "-qw", `net.${key}=0`);
-        await until(`${key} is on again`, () => daemon.netns.exec("sysctl", "-n", `net.${key}`) === "1\n");
+        await until(`${key} is re-enabled`, () => daemon.netns.exec("sysctl", "-n", `net.${key}`) === "1\n");
       }
     }));
 
-  test("restore brings a backup back, and refuses a damaged or newer store", () =>
+  test("restores a backup, and refuses to start with a corrupt store or a newer schema", () =>
     withDaemon(async (daemon) => {
       const backup = join(daemon.folder, "backup");
       await daemon.ok("network", "create", "before");
@@ -91,7 +88,7 @@ suite("the care of a host", () => {
       assert.match(await refusal(daemon), /is not an LMDB database: restore a backup$/m);
       writeFileSync(data(daemon), readFileSync(whole).subarray(0, 5000));
       assert.match(await refusal(daemon), /is cut short: restore a backup$/m);
-      // Damage that only a full read finds. Some of it makes LMDB crash the daemon.
+      // Corruption that only a full scan detects. Some of it crashes the daemon inside LMDB.
       writeFileSync(data(daemon), readFileSync(whole).fill(7, 2 * 4096));
       assert.match(await refusal(daemon), /it is damaged: restore a backup$/m);
       writeFileSync(data(daemon), readFileSync(whole).fill(0x55, 2 * 4096));
@@ -119,7 +116,7 @@ suite("the care of a host", () => {
       await daemon.start();
     }));
 
-  test("on a full disk, changes are refused, nothing is lost, and running commands continue", () =>
+  test("rejects changes on a full disk without losing data or stopping containers", () =>
     withDaemon(
       async (daemon) => {
         await daemon.ok("run", "-d", "--name", "web", "--rootfs", "/", "busybox", "sleep", "1000");
@@ -168,7 +165,7 @@ suite("the care of a host", () => {
     ));
 });
 
-/** Fills a file system. */
+/** Fills the file system, leaving four blocks free. */
 function fill(folder: string): void {
   const { bavail, bsize } = statfsSync(folder);
   writeFileSync(join(folder, "filler"), Buffer.alloc(Math.max(0, bavail - 4) * bsize));

@@ -4,7 +4,7 @@ import { WeftProcess } from "../../cli/weft-program.ts";
 import type { TestNetns } from "../../netns-fixture.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** Runs a CNI command for the interface eth0 of container `c1`, as an engine does. Returns what it answered. */
+/** Invokes the CNI plugin for eth0 of container `c1`, as a runtime would. Returns the parsed result. */
 async function cni(
   { socketPath }: TestDaemon,
   command: string,
@@ -24,7 +24,7 @@ async function cni(
 const addressOf = (netns: TestNetns) =>
   /inet (\S+)/.exec(netns.exec("ip", "-4", "-oneline", "address", "show", "eth0"))?.[1];
 
-test("a container joins and leaves a network by CNI, in each version of the specification", () =>
+test("connects and disconnects a container with each CNI spec version", () =>
   withDaemon(async (daemon) => {
     const { outside } = daemon;
     assert.equal((await cni(daemon, "STATUS", "")).code, 50);
@@ -44,7 +44,7 @@ test("a container joins and leaves a network by CNI, in each version of the spec
     }
   }));
 
-test("CHECK notices what the kernel has lost, and GC spares what is alive", () =>
+test("CNI CHECK detects a missing address, and GC keeps live attachments", () =>
   withDaemon(async (daemon) => {
     const { outside } = daemon;
     await daemon.ok("network", "create", "app");

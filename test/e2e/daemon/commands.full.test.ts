@@ -7,8 +7,8 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const shell = (script: string) => ["busybox", "sh", "-c", script];
 const stateOf = async ({ client }: TestDaemon, name: string) => (await client.container(name)).State;
 
-suite("commands by the command line", () => {
-  test("run and exec return the command's exit status, and report their own errors", () =>
+suite("container lifecycle via the CLI", () => {
+  test("run and exec return the process's exit code, or 125-127 if it cannot start", () =>
     withDaemon(async (daemon) => {
       const status = async (...args: readonly string[]) => (await daemon.weft(...args)).status;
       assert.equal(await status("run", "--rm", "--rootfs", "/", ...shell("exit 7")), 7);
@@ -23,7 +23,7 @@ suite("commands by the command line", () => {
       );
       assert.equal(await status("run", "--rm", "--network", "no-such-network", "--rootfs", "/", "true"), 125);
       assert.equal(await status("run", "--no-such-option", "--rootfs", "/", "true"), 125);
-      assert.equal(await daemon.ok("ps", "-aq"), "", "no sandbox is left");
+      assert.equal(await daemon.ok("ps", "-aq"), "", "no container is left behind");
       await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
       assert.equal(await status("exec", "box", ...shell("exit 9")), 9);
       assert.equal(await status("exec", "box", "no-such-program"), 127);
@@ -33,14 +33,14 @@ suite("commands by the command line", () => {
       assert.equal((await piped.end("more of it")).stdout, "more of it");
     }));
 
-  test("logs, wait, stop, kill, restart, attach, a terminal in the background, and --rm", () =>
+  test("supports logs, wait, stop, kill, restart, attach, a detached TTY and --rm", () =>
     withDaemon(async (daemon) => {
       await daemon.ok(
         ..."run -d --name talker --rootfs /".split(" "),
         ...shell("echo one; echo two >&2; sleep 1000"),
       );
       await until(
-        "the command has written output",
+        "the container has written output",
         async () => (await daemon.weft("logs", "talker")).stderr === "two\n",
       );
       assert.equal((await daemon.weft("logs", "talker")).stdout, "one\n");
@@ -74,12 +74,12 @@ suite("commands by the command line", () => {
       assert.match(await daemon.ok("logs", "screen"), /^\/dev\/.*\r?\nhello$/);
       await daemon.ok("run", "-d", "--rm", "--name", "brief", "--rootfs", "/", ...shell("exit 3"));
       await until(
-        "the sandbox is gone",
+        "the container is removed",
         async () => !(await daemon.ok("ps", "-aq", "--filter", "name=brief")),
       );
     }));
 
-  test("a command is restarted as often as its policy says", () =>
+  test("restarts a container according to its restart policy", () =>
     withDaemon(async (daemon) => {
       await daemon.ok(
         ..."run -d --name flaky --restart on-failure:2 --rootfs /".split(" "),
@@ -91,7 +91,7 @@ suite("commands by the command line", () => {
       await daemon.ok(..."run -d --name lasting --restart always --rootfs / busybox sleep 1000".split(" "));
       const { Pid } = await stateOf(daemon, "lasting");
       process.kill(Pid, "SIGKILL");
-      await until("the command runs again", async () => {
+      await until("the container is running again", async () => {
         const state = await stateOf(daemon, "lasting");
         return state.Running && state.Pid !== Pid;
       });
@@ -99,6 +99,6 @@ suite("commands by the command line", () => {
       assert.equal((await stateOf(daemon, "lasting")).Status, "exited");
       await daemon.ok("start", "lasting");
       await daemon.ok("kill", "lasting");
-      assert.equal(await daemon.ok("wait", "lasting"), "137"); // another restart would make this wait longer
+      assert.equal(await daemon.ok("wait", "lasting"), "137"); // would block if the container restarted
     }));
 });

@@ -13,7 +13,7 @@ import { newestDockerClient } from "../../peers/docker-releases.ts";
 import { withDockerd } from "../../peers/dockerd.ts";
 import { withDaemon } from "./test-daemon.ts";
 
-/** The options of both engines, and permissions that show that the probe can tell them apart. */
+/** Run options for both engines, with expected permissions as a sanity check on the probe. */
 const variants = [
   {
     options: "",
@@ -29,7 +29,7 @@ const variants = [
   { options: "--cap-add SYS_ADMIN --cap-add SYS_PTRACE", has: ["clone 28"], lacks: ["socket 40"] },
 ];
 
-test("weft permits a container nothing that Docker denies", (t) =>
+test("grants a container no permission that Docker denies", (t) =>
   withDaemon(async (daemon) => {
     const content = readFileSync(join(repositoryFolder(), "test/e2e/daemon/confinement-probe.py"));
     const image = debianImage(["python3"], [{ name: "probe.py", content }], {
@@ -75,7 +75,7 @@ test("weft permits a container nothing that Docker denies", (t) =>
     sys.umount(join(shared, "sub"), sys.MNT_DETACH);
   }));
 
-test("an image with thousands of port ranges runs, but cannot have them all published", () =>
+test("runs an image that exposes thousands of port ranges, but rejects publishing them all", () =>
   withDaemon(async (daemon) => {
     const ranges = Array.from({ length: 2000 }, (_, at) => [`${at + 1}-65535/tcp`, {}]);
     const image = imageOf([busyboxLayer()], { ExposedPorts: Object.fromEntries(ranges) });
@@ -88,7 +88,7 @@ test("an image with thousands of port ranges runs, but cannot have them all publ
     );
   }));
 
-test("the state directory and everything in it is private, even if it existed before", () =>
+test("makes the state directory and its subdirectories private, even if they already exist", () =>
   withDaemon(
     async (daemon) => {
       mkdirSync(join(daemon.root, "files"), { recursive: true });

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createInterface, type Interface } from "node:readline";
 import type { TestNetns } from "../../netns-fixture.ts";
 
-/** A command that sends back every line that it receives. */
+/** The command line for a TCP echo server. */
 export const echoServer = (port: number): readonly string[] => [
   "busybox",
   "nc",
@@ -15,14 +15,14 @@ export const echoServer = (port: number): readonly string[] => [
   "/bin/cat",
 ];
 
-/** A TCP connection to an {@link echoServer} that stays open. */
+/** A long-lived TCP connection to an {@link echoServer}. */
 export class Conversation {
   readonly #child: ChildProcess;
   readonly #lines: Interface;
   readonly #ended: Promise<never>;
   #said = 0;
 
-  /** Connects from a namespace. The server must already listen. */
+  /** Connects from the given namespace. The server must already be listening. */
   constructor(from: Pick<TestNetns, "start">, address: string, port: number) {
     this.#child = from.start("busybox", ["nc", address, String(port)], {
       stdio: ["pipe", "pipe", "inherit"],
@@ -32,10 +32,10 @@ export class Conversation {
     this.#ended = once(this.#child, "exit").then(() => {
       throw new Error(`the connection ended after ${this.#said - 1} lines`);
     });
-    this.#ended.catch(() => {}); // the connection may end when the test is over
+    this.#ended.catch(() => {}); // the connection may close after the test ends
   }
 
-  /** Sends a line and waits for the echo. Throws if the connection has ended. */
+  /** Sends a line and waits for the echo. Throws if the connection has closed. */
   async goOn(): Promise<void> {
     const said = `line ${++this.#said}`;
     const heard = once(this.#lines, "line");

@@ -4,13 +4,13 @@ import { type CrowdOptions, crowdName, idleCommand, makeCrowd, removeCrowd } fro
 import { accountOf, assertHostHolds } from "./host-account.ts";
 import { withDaemon } from "./test-daemon.ts";
 
-/** A small part of `npm run bench -- --only daemon`. */
+/** A scaled-down version of `npm run bench -- --only daemon`. */
 const running: CrowdOptions = { clients: 50, sandboxes: 50, networks: 2, command: idleCommand };
 const recorded: CrowdOptions = { ...running, clients: 200, sandboxes: 2000, started: false };
 const open: CrowdOptions = { clients: 200, sandboxes: 300, networks: 3, firstPort: 20_000 };
 
 suite("a daemon with many clients", () => {
-  test(`${running.clients} clients start and end commands at the same time`, () =>
+  test(`${running.clients} clients start and remove containers concurrently`, () =>
     withDaemon(async (daemon) => {
       await makeCrowd(daemon, running);
       const account = await accountOf(daemon);
@@ -24,7 +24,7 @@ suite("a daemon with many clients", () => {
       await assertHostHolds(daemon, await accountOf(daemon));
     }));
 
-  test(`${open.clients} clients create ${open.sandboxes} sandboxes with a port each, which survive a restart`, () =>
+  test(`${open.sandboxes} sandboxes with published ports, created by ${open.clients} clients, survive a restart`, () =>
     withDaemon(async (daemon) => {
       await makeCrowd(daemon, open);
       const account = await accountOf(daemon);
@@ -37,7 +37,7 @@ suite("a daemon with many clients", () => {
       await assertHostHolds(daemon, await accountOf(daemon));
     }));
 
-  test(`${recorded.sandboxes} stopped sandboxes are listed once each, also after a restart`, () =>
+  test(`lists each of ${recorded.sandboxes} stopped containers exactly once, before and after a restart`, () =>
     withDaemon(async (daemon) => {
       await makeCrowd(daemon, recorded);
       const wanted = Array.from({ length: recorded.sandboxes }, (_, i) => crowdName(i)).sort();

@@ -2,27 +2,26 @@ import { WeftClient } from "../../../src/api/client/index.ts";
 import type { ContainerCreateInput } from "../../../src/api/index.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
-/** The number of clients and of their sandboxes. */
+/** The size and shape of a load test. */
 export interface CrowdOptions {
   readonly clients: number;
   readonly sandboxes: number;
-  /** A bridge has 1,023 ports, so many sandboxes need several networks. */
+  /** A Linux bridge supports at most 1,023 ports, so large runs need several networks. */
   readonly networks: number;
-  /** The first host port. Each sandbox publishes one port. Undefined to publish none. */
+  /** If set, each container publishes one host port, counting up from this one. */
   readonly firstPort?: number;
-  /** The command of each sandbox. Undefined for none. */
+  /** The command that each container runs. Omit for bare sandboxes. */
   readonly command?: readonly string[];
-  /** False to create the sandboxes without starting them. Then only their records exist. */
+  /** Set to false to create the container records without starting the containers. */
   readonly started?: boolean;
 }
 
-/** A command that needs few resources and does not end. */
+/** A lightweight command that runs until it is killed. */
 export const idleCommand: readonly string[] = ["busybox", "sleep", "1000000"];
 
-/** Returns the name of a sandbox by its number. */
 export const crowdName = (i: number): string => `box${i}`;
 
-/** Creates networks, and then sandboxes on them with clients that work at the same time. Throws the first error. */
+/** Creates the networks, then the containers using concurrent clients. Throws the first error. */
 export async function makeCrowd({ client, socketPath }: TestDaemon, options: CrowdOptions): Promise<void> {
   for (let i = 0; i < options.networks; i++)
     await client.createNetwork({
@@ -36,7 +35,7 @@ export async function makeCrowd({ client, socketPath }: TestDaemon, options: Cro
   );
 }
 
-/** Removes the sandboxes with as many clients, and then the networks. */
+/** Removes the containers using concurrent clients, then the networks. */
 export async function removeCrowd({ client, socketPath }: TestDaemon, options: CrowdOptions): Promise<void> {
   await byClients(socketPath, options, (one, i) => one.removeContainer(crowdName(i), { force: true }));
   for (let i = 0; i < options.networks; i++) await client.removeNetwork(`crowd${i}`);
@@ -51,7 +50,7 @@ function requestOf({ networks, firstPort, command }: CrowdOptions, i: number): C
   };
 }
 
-/** Calls `work` for the number of every sandbox. Each client makes one call at a time. */
+/** Calls `work` for each container index. Each client has one request in flight at a time. */
 async function byClients(
   socketPath: string,
   { clients, sandboxes }: CrowdOptions,

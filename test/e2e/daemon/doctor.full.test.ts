@@ -12,10 +12,10 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 const nameServer = fileURLToPath(new URL("../name-server-program.js", import.meta.url));
 
-/** Returns the findings that are warnings or problems, and checks that each says what to do. */
+/** Returns the warnings and problems from `weft doctor`, asserting that each comes with advice. */
 async function complaints(daemon: TestDaemon): Promise<readonly string[]> {
   const { status, stdout } = await daemon.weft("doctor", "--format", "json");
-  const findings: readonly Finding[] = JSON.parse(stdout); // docs/reference/openapi.json has this format
+  const findings: readonly Finding[] = JSON.parse(stdout); // schema: docs/reference/openapi.json
   for (const { Level, Advice } of findings) assert.ok(Level === "ok" || Advice !== "");
   assert.equal(status, findings.some(({ Level }) => Level === "problem") ? 1 : 0);
   return findings
@@ -35,7 +35,7 @@ async function prepare(daemon: TestDaemon): Promise<void> {
   if (program.stdout !== null) await once(program.stdout, "data");
 }
 
-test("doctor finds nothing wrong on a healthy host, and names what keeps the host from the outside", () =>
+test("doctor passes on a healthy host and diagnoses lost outbound connectivity", () =>
   withDaemon(
     async (daemon) => {
       const { netns, outside } = daemon;
@@ -73,7 +73,7 @@ test("doctor finds nothing wrong on a healthy host, and names what keeps the hos
     { started: false, prepare },
   ));
 
-test("a lost route and a VPN's rule before it are named, and the advice mends both", () =>
+test("doctor reports a missing route and a conflicting VPN rule, and its advice fixes both", () =>
   withDaemon(async (daemon) => {
     const run = (command: string) => daemon.netns.exec("ip", ...command.split(" ").slice(1));
     const ways = async () => (await complaints(daemon)).filter((one) => one.startsWith("route to"));
@@ -103,7 +103,7 @@ test("a lost route and a VPN's rule before it are named, and the advice mends bo
       run(undo);
   }));
 
-test("the daemon starts on a host that leaves no subnet free, and creates the network bridge later", () =>
+test("starts when no subnet is free, and creates the default bridge network once one is", () =>
   withDaemon(
     async (daemon) => {
       const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));
@@ -115,13 +115,13 @@ test("the daemon starts on a host that leaves no subnet free, and creates the ne
       await daemon.ok("network", "create", "--subnet", "10.7.0.0/24", "front");
       ip("route add 172.16.0.0/12 dev lan0 metric 5");
       ip("address del 172.16.0.1/12 dev lan0");
-      await until("the network bridge exists", () => linksIn(daemon.netns).includes("weft0"));
+      await until("the default bridge exists", () => linksIn(daemon.netns).includes("weft0"));
       ip("link del lan0");
     },
     { started: false },
   ));
 
-test("the daemon starts on a host that uses the configured subnet, and says why the network bridge is missing", () =>
+test("starts when the configured subnet is in use, and explains why the default bridge network is missing", () =>
   withDaemon(
     async (daemon) => {
       const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));
@@ -138,7 +138,7 @@ test("the daemon starts on a host that uses the configured subnet, and says why 
         /network bridge: .* has 10\.9\.0\.0\/24 on its link lan0/,
       );
       ip("link del lan0");
-      await until("the network bridge exists", () => linksIn(daemon.netns).includes("weft0"));
+      await until("the default bridge exists", () => linksIn(daemon.netns).includes("weft0"));
     },
     { started: false },
   ));

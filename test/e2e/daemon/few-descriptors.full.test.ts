@@ -4,10 +4,10 @@ import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { withDaemon } from "./test-daemon.ts";
 
-/** The daemon's limit of open files. It has about 60 open files, and one more for each published port. */
+/** The daemon's open file limit. It uses about 60 descriptors, plus one per published port. */
 const most = 256;
 
-test("a request that needs too many descriptors is refused with a message, leaves nothing behind, and harms nobody", () =>
+test("fails a request that runs out of file descriptors without leaks or affecting other containers", () =>
   withDaemon(async (daemon) => {
     await daemon.ok(..."run -d --name before -p 19999:80 --rootfs / busybox sleep 1000".split(" "));
     execFileSync("prlimit", ["--pid", String(daemon.pid), `--nofile=${most}:${most}`]);
@@ -22,14 +22,14 @@ test("a request that needs too many descriptors is refused with a message, leave
       assert.match(stderr, /^weft: socket [^\n]* EMFILE \(.*LimitNOFILE=.*\)\n$/);
       assert.deepEqual(await daemon.client.drift(), []);
     }
-    // The first error may open descriptors that stay open, such as a thread's. Further errors open none.
+    // The first failure may open long-lived descriptors, e.g. for a thread. Later ones must not.
     assert.ok(descriptors() < held + 20, `${held} descriptors before, ${descriptors()} after`);
     await daemon.ok(
       ..."run -d --name few -p 20000-20009:20000-20009 --rootfs / busybox sleep 1000".split(" "),
     );
     const names = (await daemon.client.containers()).map(({ Name }) => Name);
     assert.deepEqual(names.sort(), ["before", "few"]);
-    // The next daemon has the usual limit.
+    // The restarted daemon has the default limit again.
     await daemon.kill();
     await daemon.start();
     await daemon.ok("rm", "-f", "few");

@@ -7,12 +7,12 @@ import { until } from "../until.ts";
 import { hostAddresses, joinToHost } from "../uplink.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** The file that the web servers of these tests serve: the host's /etc/debian_version. */
+/** The file served by the test web servers: the host's /etc/debian_version. */
 const page = "debian_version";
 const server = ["busybox", "httpd", "-f", "-p", "80", "-h", "/etc"];
 const fetch = (host: string) => ["busybox", "wget", "-q", "-O", "-", `http://${host}/${page}`];
 
-/** Requests the file from a sandbox's server, once the server listens. */
+/** Fetches the page from inside container `box`, retrying until the server responds. */
 async function fetched(daemon: TestDaemon, box: string, host: string): Promise<string> {
   let found = await daemon.weft("exec", box, ...fetch(host));
   await until(`${host} answers ${box}`, async () => {
@@ -23,8 +23,8 @@ async function fetched(daemon: TestDaemon, box: string, host: string): Promise<s
   return found.stdout;
 }
 
-suite("first steps", () => {
-  test("a bridge network, a command in it, two programs that find each other by name, and a published port", () =>
+suite("getting started", () => {
+  test("runs containers on a bridge network with DNS discovery and a published port", () =>
     withDaemon(
       async (daemon) => {
         const name = "com.docker.network.bridge.name=brnet";
@@ -49,7 +49,7 @@ suite("first steps", () => {
         assert.deepEqual(
           (await daemon.ok("ps", "-q")).split("\n").length,
           2,
-          "the ended command is not listed",
+          "the exited container is not listed",
         );
         await daemon.ok("stop", "-t", "1", "web");
         const refused = await daemon.weft("exec", "web", "true");
@@ -63,7 +63,7 @@ suite("first steps", () => {
       { prepare: joinToHost },
     ));
 
-  test("the host's network, no network, another sandbox's network, and existing namespaces", () =>
+  test("supports the host, none and container network modes, and existing namespaces", () =>
     withDaemon(async (daemon) => {
       const { outside } = daemon;
       const links = async (...args: readonly string[]) =>
@@ -85,12 +85,9 @@ suite("first steps", () => {
       await daemon.ok("network", "connect", "--ip", "172.18.0.77", "back", "outer");
       assert.match(outside.exec("ip", "-br", "address"), /eth1.*172\.18\.0\.77/);
       await daemon.ok("network", "disconnect", "back", "outer");
-      await until(
-        "the sandbox has left the network",
-        () => !outside.exec("ip", "-br", "link").includes("eth1"),
-      );
+      await until("the sandbox is disconnected", () => !outside.exec("ip", "-br", "link").includes("eth1"));
       await daemon.ok("sandbox", "rm", "outer");
-      await until("the port is free", () => !outside.exec("ip", "-br", "link").includes("eth0"));
+      await until("eth0 is removed", () => !outside.exec("ip", "-br", "link").includes("eth0"));
       assert.match(outside.exec("ip", "-br", "link"), /^lo/);
 
       const stranger = outside.start("busybox", ["sleep", "1000"]);
@@ -106,11 +103,11 @@ suite("first steps", () => {
       );
       assert.match(outside.exec("ip", "-br", "address"), /eth0.*172\.18\.0\.2/);
       await daemon.ok("sandbox", "rm", "by-pid");
-      await until("the port is free again", () => !outside.exec("ip", "-br", "link").includes("eth0"));
+      await until("eth0 is removed again", () => !outside.exec("ip", "-br", "link").includes("eth0"));
       stranger.kill("SIGKILL");
     }));
 
-  test("a running sandbox keeps its resolv.conf when a program replaces the one below it", () =>
+  test("a running container keeps its resolv.conf when the underlying rootfs file is replaced", () =>
     withDaemon(async (daemon) => {
       const rootfs = makeBusyboxRoot(daemon.folder);
       const file = join(rootfs, "etc", "resolv.conf");
@@ -121,7 +118,7 @@ suite("first steps", () => {
       writeFileSync(`${file}.new`, "nameserver 192.0.2.2\n");
       renameSync(`${file}.new`, file);
       assert.equal(await daemon.ok("exec", "web", "cat", "/etc/resolv.conf"), before);
-      // A folder that is mounted without a copy cannot keep them.
+      // weft cannot protect resolv.conf when /etc is a bind mount, so it warns.
       const { stderr } = await daemon.weft(
         "run",
         "--rm",
@@ -135,7 +132,7 @@ suite("first steps", () => {
     }));
 });
 
-/** Requests the file from a sandbox that shares the client's network. */
+/** Fetches the page over loopback from a container that shares the network namespace of `box`. */
 async function fetchedBeside(daemon: TestDaemon, box: string): Promise<string> {
   const args = ["run", "--rm", "--network", `container:${box}`, "--rootfs", "/", ...fetch("127.0.0.1")];
   return daemon.ok(...args);

@@ -14,7 +14,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 const shell = (script: string) => ["busybox", "sh", "-c", script];
 
-/** Returns a check that is true once a program in a sandbox has written, and writes nothing between two calls. */
+/** Returns a predicate that is true once `program` has written output, but none since the last poll. */
 function writesNothing(daemon: TestDaemon, program: string): () => boolean {
   let before = 0;
   return () => {
@@ -27,8 +27,8 @@ function writesNothing(daemon: TestDaemon, program: string): () => boolean {
   };
 }
 
-suite("commands in the foreground", () => {
-  test("run passes the environment, host name, folder and streams to the command, and returns its exit status", () =>
+suite("foreground containers", () => {
+  test("run passes the environment, hostname, working directory and streams, and returns the exit code", () =>
     withDaemon(async (daemon) => {
       const script = "hostname; pwd; cat here; echo $A >&2; cat; exit 3";
       const folder = join(daemon.folder, "work");
@@ -43,16 +43,16 @@ suite("commands in the foreground", () => {
       });
     }));
 
-  test("a slow reader gets every byte, including those that look like conmon's marks", () =>
+  test("a slow reader gets every byte, including bytes that look like conmon's stream markers", () =>
     withDaemon(async (daemon) => {
-      // 16 MB, which is more than all buffers on the way can take
+      // 16 MB, more than all the intermediate buffers can hold.
       const perl = "$b = join '', map { chr } 0..255, 2, 3, 10, 2, 2; print $b x 64 for 1..1000";
       const env = { PATH: process.env.PATH, WEFT_HOST: daemon.socketPath };
       const argv = [weftProgram, "run", "--rm", "--rootfs", "/", "perl", "-e", perl];
       const weft = spawn(process.execPath, argv, { cwd: "/", env, stdio: ["ignore", "pipe", "inherit"] });
       const ended = once(weft, "close");
       await once(weft.stdout, "readable");
-      await until("the command waits for its reader", writesNothing(daemon, "perl"));
+      await until("the container blocks on the reader", writesNothing(daemon, "perl"));
       const digest = createHash("sha256");
       for await (const chunk of weft.stdout) digest.update(chunk);
       assert.deepEqual(await ended, [0, null]);
@@ -62,7 +62,7 @@ suite("commands in the foreground", () => {
       assert.equal(digest.digest("hex"), expected.digest("hex"));
     }));
 
-  test("signals reach the command, which may handle them; otherwise the exit status is 128 plus the signal's number", () =>
+  test("forwards signals to the container, and exits with 128 + the signal number if unhandled", () =>
     withDaemon(async (daemon) => {
       const script = "trap 'echo caught; exit 9' HUP; echo ready; while :; do sleep 0.05; done";
       const catching = daemon.open("run", "--rm", "--rootfs", "/", ...shell(script));
@@ -78,26 +78,26 @@ suite("commands in the foreground", () => {
       assert.equal((await plain.end()).status, 128 + os.constants.signals.SIGINT);
     }));
 
-  test("a signal during the start ends the command, and --rm removes the sandbox", () =>
+  test("a signal during startup stops the container, and --rm removes it", () =>
     withDaemon(async (daemon) => {
       const runs = (program: string) => () => daemon.processes().some(({ what }) => what.includes(program));
       const stages: Readonly<Record<string, () => boolean | Promise<boolean>>> = {
         "weft is loading": () => true,
-        "the sandbox is recorded": async () => (await daemon.client.containers()).length > 0,
+        "the container is created": async () => (await daemon.client.containers()).length > 0,
         "conmon runs": runs("conmon"),
         "the OCI runtime runs": runs("runc"),
-        "the command runs": async () => (await daemon.client.containers())[0]?.State === "running",
+        "the container is running": async () => (await daemon.client.containers())[0]?.State === "running",
       };
       for (const [stage, isReached] of Object.entries(stages)) {
         const weft = daemon.open("run", "--rm", "--rootfs", "/", "sleep", "1000");
         await until(stage, isReached);
         weft.child.kill("SIGTERM");
         assert.ok([null, 143].includes((await weft.end()).status), stage);
-        await until("no sandbox is left", async () => (await daemon.ok("ps", "-aq")) === "");
+        await until("no container is left", async () => (await daemon.ok("ps", "-aq")) === "");
       }
     }));
 
-  test("killing the daemon affects neither the command nor its caller", () =>
+  test("killing the daemon affects neither the container nor the attached client", () =>
     withDaemon(async (daemon) => {
       const script = "echo ready; read line; echo $line; exit 5";
       const weft = daemon.open("run", "-i", "--name", "lasting", "--rootfs", "/", ...shell(script));
@@ -110,7 +110,7 @@ suite("commands in the foreground", () => {
       assert.deepEqual([State.Status, State.ExitCode], ["exited", 5]);
     }));
 
-  test("exec uses the command's environment and folder, or the given ones", () =>
+  test("exec inherits the container's environment and working directory unless overridden", () =>
     withDaemon(async (daemon) => {
       const own = ["-e", "A=1", "-e", "B=2", "-w", "/etc", "-h", "box"];
       await daemon.ok("run", "-d", "--name", "db", ...own, "--rootfs", "/", "sleep", "1000");
@@ -125,7 +125,7 @@ suite("commands in the foreground", () => {
       assert.deepEqual([status, stderr], [125, "weft: sandbox db is not running\n"]);
     }));
 
-  test("attach passes on input and signals, and ends when the command no longer reads", () =>
+  test("attach forwards stdin and signals, and returns when the container exits with input unread", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "-i", "--name", "cat", "--init", "--rootfs", "/", "cat");
       const cat = daemon.open("attach", "cat");
@@ -134,7 +134,7 @@ suite("commands in the foreground", () => {
       cat.child.kill("SIGINT");
       assert.deepEqual(await cat.end(), { status: 130, stdout: "one\n", stderr: "" });
       await daemon.ok("run", "-d", "-i", "--name", "head", "--rootfs", "/", ...shell("head -n1; exit 6"));
-      const head = await daemon.open("attach", "head").end("y\n".repeat(500_000)); // more than a pipe can take
+      const head = await daemon.open("attach", "head").end("y\n".repeat(500_000)); // overflows the pipe buffer
       assert.deepEqual(head, { status: 6, stdout: "y\n", stderr: "" });
       const refused = await daemon.weft("attach", "head");
       assert.deepEqual(
@@ -143,7 +143,7 @@ suite("commands in the foreground", () => {
       );
     }));
 
-  test("the command's terminal has the size of the caller's, and the detach keys leave the command running", () =>
+  test("sizes the TTY to the client's terminal, and keeps the container running after detach", () =>
     withDaemon(async (daemon) => {
       const run = `weft run -it --name box --detach-keys ctrl-x --rootfs / busybox sh -c 'stty size; cat'`;
       const terminal = new Terminal(
@@ -161,8 +161,8 @@ suite("commands in the foreground", () => {
     }));
 });
 
-/** Waits until a command has written a text. */
+/** Waits until the process writes to stdout. */
 async function spoken({ child }: WeftProcess): Promise<void> {
-  // The client's output arrives on the collected stream too.
+  // This does not consume the data: `WeftProcess` still collects it.
   await once(child.stdout ?? assert.fail("no output"), "data");
 }

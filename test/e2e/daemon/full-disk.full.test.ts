@@ -10,7 +10,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const stateOf = async (daemon: TestDaemon, name: string) => (await daemon.client.container(name)).State;
 const filler = ({ root }: TestDaemon) => join(root, "filler");
 
-test("an end counts although the disk is full, and restarts continue when there is room", () =>
+test("reports a container exit on a full disk, and resumes restarts once space is freed", () =>
   withDaemon(
     async (daemon) => {
       for (const [Name, policy] of [
@@ -21,7 +21,7 @@ test("an end counts although the disk is full, and restarts continue when there 
           Name,
           Command: { Args: ["busybox", "sleep", "1000"] },
           RestartPolicy: { Name: policy },
-          Labels: { l: "x".repeat(60_000) }, // so that records this large do not fit into the free pages that the store may have
+          Labels: { l: "x".repeat(60_000) }, // too large to fit in any free pages left in the store
         };
         await daemon.client.createContainer(request, { start: true });
       }
@@ -29,7 +29,7 @@ test("an end counts although the disk is full, and restarts continue when there 
       for (const name of ["job", "lasting"]) process.kill((await stateOf(daemon, name)).Pid, "SIGKILL");
       assert.equal((await daemon.client.waitContainer("job")).StatusCode, 137);
       assert.equal((await stateOf(daemon, "job")).Status, "exited");
-      await until("the command waits for a restart", async () => {
+      await until("the container is waiting to restart", async () => {
         return (await stateOf(daemon, "lasting")).Status === "restarting";
       });
       await until("the restart has failed", () =>
@@ -37,22 +37,22 @@ test("an end counts although the disk is full, and restarts continue when there 
       );
       assert.match(daemon.log(), /record the state of sandbox .*is full/);
       rmSync(filler(daemon));
-      await until("the command runs again", async () => (await stateOf(daemon, "lasting")).Running);
-      await until("the network namespace of the ended command is gone", async () => {
+      await until("the container is running again", async () => (await stateOf(daemon, "lasting")).Running);
+      await until("the exited container's network namespace is removed", async () => {
         return (await daemon.client.container("job")).SandboxKey === "";
       });
     },
     { root: "disk/root", prepare: mountDisk },
   ));
 
-/** Mounts a disk of 1 MiB for the daemon's root folder. */
+/** Mounts a 1 MiB tmpfs for the daemon's root directory. */
 function mountDisk({ folder }: TestDaemon): void {
   const disk = join(folder, "disk");
   mkdirSync(disk);
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=1m", "tmpfs", disk]);
 }
 
-/** Fills the disk, including the unused pages of the store. */
+/** Fills the disk, including the store's free pages. */
 async function fill(daemon: TestDaemon): Promise<void> {
   const { bavail, bsize } = statfsSync(daemon.root);
   writeFileSync(filler(daemon), Buffer.alloc(bavail * bsize));

@@ -10,14 +10,13 @@ import { until } from "../until.ts";
 import { startTicksOf } from "./process-traces.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
-/** The countable parts of a daemon's state, as a client sees them. */
+/** The networks and containers that the daemon reports through its API. */
 export interface Account {
-  /** The networks with a link of their own on the host, including `bridge`. */
+  /** The number of networks that have a bridge on the host, including the default network. */
   readonly networks: number;
   readonly sandboxes: readonly Container[];
 }
 
-/** Reads the daemon's description of its networks and sandboxes. */
 export async function accountOf({ client }: TestDaemon): Promise<Account> {
   const networks = await client.networks();
   const listed = await client.containers({ all: true });
@@ -27,7 +26,7 @@ export async function accountOf({ client }: TestDaemon): Promise<Account> {
   };
 }
 
-/** A daemon accepts 1,024 connections. */
+/** Stays well below the daemon's limit of 1,024 connections. */
 const atOnce = 100;
 
 async function askEach<T, Answer>(
@@ -40,25 +39,26 @@ async function askEach<T, Answer>(
   return answers;
 }
 
-/** Checks without weft that the host has each thing that the daemon describes, once, and nothing else. */
+/** Asserts, independently of weft, that the host has exactly the resources the daemon reports. */
 export async function assertHostHolds(daemon: TestDaemon, { networks, sandboxes }: Account): Promise<void> {
   const open = sandboxes.filter(({ SandboxKey }) => SandboxKey !== "");
   const endpoints = open.flatMap(({ Networks }) => Object.values(Networks));
   const namespaces = join(daemon.root, "run/netns");
   const wanted = {
-    links: 1 + networks + endpoints.length, // one is lo
+    links: 1 + networks + endpoints.length, // 1 for lo
     namespaces: open.map(({ SandboxKey }) => SandboxKey).sort(),
   };
   const held = () => ({
-    // The tests' own links are called up0 and up1.
+    // Ignore up0 and up1, which the tests create themselves.
     links: linksIn(daemon.netns).filter((link) => !link.startsWith("up")).length,
     namespaces: entries(namespaces)
       .map((name) => namespaceAt(join(namespaces, name)))
       .sort(),
   });
-  // Removed things disappear in the background.
+  // Resources are removed asynchronously.
   const differs = () => JSON.stringify(held()) !== JSON.stringify(wanted);
-  if (differs()) await until("removed networks and sandboxes are gone", () => !differs()).catch(() => {});
+  if (differs())
+    await until("removed networks and containers are cleaned up", () => !differs()).catch(() => {});
   assert.deepEqual(held(), wanted);
   for (const sandbox of open) assertAddresses(sandbox);
   assertOnce(
@@ -72,7 +72,7 @@ export async function assertHostHolds(daemon: TestDaemon, { networks, sandboxes 
   assertFiles(daemon, sandboxes, open);
 }
 
-/** Checks that a sandbox's namespace has the addresses that the daemon describes, on the right links. */
+/** Asserts that the container's namespace has the reported addresses on the reported interfaces. */
 function assertAddresses({ Name, SandboxKey, Networks }: Container): void {
   const found = inNetnsAt(SandboxKey, () => os.networkInterfaces());
   const has = Object.entries(found).flatMap(([link, addresses = []]) =>
@@ -94,26 +94,26 @@ function assertPorts({ netns }: TestDaemon, sandboxes: readonly Container[]): vo
   );
   assertOnce("port", told);
   const wanted = new Set(told.map((one) => one.replace(/ .* /, " ")));
-  // Checks that the set in nftables has every published port once, whatever its addresses.
+  // The nftables set must list each published port once, regardless of its host addresses.
   const elements = elementsOf(netns.exec("nft", "-j", "list", "table", "inet", "weft"), "reserved");
   assert.deepEqual(elements.toSorted(), [...wanted].toSorted(), "the published ports in nftables");
 }
 
-/** Returns the elements of a set, such as `tcp 8080`. */
+/** Returns the elements of an nftables set as strings, e.g. `tcp 8080`. */
 function elementsOf(json: string, name: string): readonly string[] {
   const { nftables } = JSON.parse(json) as {
     readonly nftables: readonly {
       readonly set?: { readonly name: string; readonly elem?: readonly unknown[] };
     }[];
-  }; // nft's format, libnftables-json(5)
+  }; // see libnftables-json(5)
   const elements = nftables.flatMap(({ set }) => (set?.name === name ? (set.elem ?? []) : []));
   return elements.map((element) => {
-    const { concat } = element as { readonly concat: readonly (string | number)[] }; // of two types
+    const { concat } = element as { readonly concat: readonly (string | number)[] }; // proto, port
     return concat.join(" ");
   });
 }
 
-/** Checks that each running command has one process and one monitor, and that the daemon has no other processes. */
+/** Asserts that each running container has one process and one conmon, with no stray processes. */
 async function assertProcesses(daemon: TestDaemon, sandboxes: readonly Container[]): Promise<void> {
   const told = sandboxes.filter(({ State }) => State.Running);
   const pids = new Set(told.map(({ State }) => State.Pid));
@@ -131,13 +131,13 @@ async function assertProcesses(daemon: TestDaemon, sandboxes: readonly Container
   };
   const wanted = { monitors: ids, others: [], commands: told.length };
   // Processes that were just killed may still exist.
-  await until("other processes have ended", () => isDeepStrictEqual(found(), wanted)).catch(() => {});
+  await until("stray processes have exited", () => isDeepStrictEqual(found(), wanted)).catch(() => {});
   assert.deepEqual(found(), wanted);
 }
 
 function assertFiles({ root, run }: TestDaemon, all: readonly Container[], open: readonly Container[]): void {
   const folders = entries(join(root, "files"));
-  // A kill can come after the removal of a folder's files and before that of the folder itself.
+  // Killing the daemon during cleanup can leave an empty directory behind.
   const full = folders.filter((name) => entries(join(root, "files", name)).length > 0);
   assert.equal(full.length, open.length);
   const known = new Set(all.map(({ Id }) => Id));
@@ -154,7 +154,7 @@ function assertOnce(what: string, values: readonly string[]): void {
   assert.deepEqual(twice, [], `no ${what} is used twice`);
 }
 
-/** Returns the path of a namespace, with a note if the file is not a namespace. */
+/** Returns `path`, annotated if it is not a network namespace so that the comparison fails. */
 function namespaceAt(path: string): string {
   return isNetns(path) ? path : `${path}, which is not a namespace`;
 }

@@ -8,7 +8,7 @@ import { hostAddresses, joinToHost, outsideAddresses, setSysctl } from "../uplin
 import { Conversation, echoServer } from "./conversation.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** Starts a server with a published port, and waits until it listens. */
+/** Starts an echo server with a published port and waits until it is listening. */
 async function publish(daemon: TestDaemon, port: string): Promise<void> {
   await daemon.ok(
     "run",
@@ -24,7 +24,7 @@ async function publish(daemon: TestDaemon, port: string): Promise<void> {
     ...echoServer(7000),
   );
   const ask = ["exec", "echo", "busybox", "nc", "-w", "2", "127.0.0.1", "7000"];
-  await until("the server listens", async () => (await daemon.weft(...ask)).status === 0);
+  await until("the server is listening", async () => (await daemon.weft(...ask)).status === 0);
 }
 
 async function portFindings({ client }: TestDaemon): Promise<readonly string[]> {
@@ -34,12 +34,12 @@ async function portFindings({ client }: TestDaemon): Promise<readonly string[]> 
   );
 }
 
-suite("published ports on some of the host's addresses", () => {
+suite("published ports on specific host addresses", () => {
   const late = "192.0.2.81";
   const change = (daemon: TestDaemon, how: "add" | "del") =>
     daemon.netns.exec("ip", "address", how, `${late}/24`, "dev", "up0");
 
-  test("open when the address appears after the daemon", () =>
+  test("publishes a port whose host address appears after the daemon starts", () =>
     withDaemon(
       async (daemon) => {
         await publish(daemon, `${late}:7000:7000`);
@@ -64,14 +64,14 @@ suite("published ports on some of the host's addresses", () => {
       },
     ));
 
-  // The client is beyond the second uplink, and accepts answers only from there.
+  // The client is behind the second uplink and drops replies that arrive over any other path.
   const client = "203.0.113.5";
   const second = { host: "198.51.100.1", router: "198.51.100.2" } as const;
   const addSecondUplink = async (daemon: TestDaemon) => {
     await joinToHost(daemon);
     const { netns, outside } = daemon;
     netns.exec("ip", "link", "add", "up1", "type", "veth", "peer", "name", "wire1", "netns", outside.path);
-    netns.exec("ip", "link", "set", "up1", "addrgenmode", "none"); // no link-local address that appears later
+    netns.exec("ip", "link", "set", "up1", "addrgenmode", "none"); // avoid a late link-local address
     netns.exec("ip", "address", "add", `${second.host}/24`, "dev", "up1");
     netns.exec("ip", "link", "set", "up1", "up");
     netns.exec("ip", "route", "add", "default", "via", outsideAddresses.ipv4);
@@ -84,7 +84,7 @@ suite("published ports on some of the host's addresses", () => {
     setSysctl(outside, "net/ipv4/conf/wire0/rp_filter", "1");
   };
 
-  test("answer by a second uplink after the steps of docs/guides/daemon.md", () =>
+  test("replies via a second uplink when configured as in docs/guides/daemon.md", () =>
     withDaemon(
       async (daemon) => {
         await publish(daemon, "7000:7000");
@@ -110,7 +110,7 @@ suite("published ports on some of the host's addresses", () => {
     ));
 });
 
-/** Returns the nftables table from the documentation, for the test's link. */
+/** Extracts the nftables table from the guide, substituting the test's interface name. */
 function uplinksTable(): string {
   const text = readFileSync(join(repositoryFolder(), "docs/guides/daemon.md"), "utf8");
   const [table = ""] = /^ {4}table inet uplinks \{$.*?^ {4}\}$/ms.exec(text) ?? [];

@@ -1,4 +1,4 @@
-// Images and volumes on one host, by the real command line and the real skopeo.
+// Tests images and volumes on a single host, using the real CLI and the real skopeo.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -21,7 +21,7 @@ function imageTest(name: string, work: (daemon: TestDaemon, registry: FakeRegist
   );
 }
 
-imageTest("weft run pulls an image, and the image's settings hold", async (daemon, registry) => {
+imageTest("weft run pulls an image and applies its config", async (daemon, registry) => {
   const files = [
     { name: "app/", owner: 1001 },
     { name: "app/index.html", content: "hello" },
@@ -52,7 +52,7 @@ imageTest("weft run pulls an image, and the image's settings hold", async (daemo
   await shows("(healthy)");
   const port = (await daemon.ok("port", "web", "80")).split(/[:\n]/)[1];
   await until(
-    "the server answers",
+    "the server responds",
     () => daemon.netns.exec("sh", "-c", `busybox wget -qO- 127.0.0.1:${port} || true`) === "hello",
   );
   assert.equal(await daemon.ok("logs", "web"), "1001 /app red word /data: own seed");
@@ -71,7 +71,7 @@ imageTest("weft run pulls an image, and the image's settings hold", async (daemo
 });
 
 imageTest(
-  "a named volume is filled at its first use, is shared, and outlives its sandboxes",
+  "a named volume is populated on first use, can be shared, and outlives its containers",
   async (daemon, registry) => {
     const image = registry.push(
       "app:1",
@@ -99,7 +99,7 @@ imageTest(
   },
 );
 
-imageTest("a hostile image is refused or harmless", async (daemon, registry) => {
+imageTest("rejects or safely confines malicious images", async (daemon, registry) => {
   const secret = join(daemon.folder, "secret");
   mkdirSync(secret);
   writeFileSync(join(secret, "passwd"), "spy:x:7:7::/:/bin/sh\n");
@@ -137,21 +137,18 @@ imageTest("a hostile image is refused or harmless", async (daemon, registry) => 
   assert.equal(await daemon.ok("ps", "-aq"), "");
 });
 
-imageTest(
-  "an image with 127 layers runs, and a device reaches only the sandbox that has it",
-  async (daemon, registry) => {
-    const layers = Array.from({ length: 126 }, (_, at) => [{ name: "top", content: String(at) }]);
-    const image = registry.push("deep:1", imageOf([busybox, ...layers]));
-    assert.equal(await daemon.ok("run", "--rm", image, "cat", "/top"), "125");
-    const open = (device: string, line: string) =>
-      daemon.weft("run", "--rm", "--device", device, image, "sh", "-c", line);
-    assert.equal((await open("/dev/kmsg:/log:w", ": > /log")).status, 0);
-    assert.match((await open("/dev/kmsg:/log:r", ": > /log")).stderr, /not permitted/);
-    assert.match((await open("/dev/missing", ":")).stderr, /this host has no device \/dev\/missing/);
-  },
-);
+imageTest("runs an image with 127 layers, and enforces --device permissions", async (daemon, registry) => {
+  const layers = Array.from({ length: 126 }, (_, at) => [{ name: "top", content: String(at) }]);
+  const image = registry.push("deep:1", imageOf([busybox, ...layers]));
+  assert.equal(await daemon.ok("run", "--rm", image, "cat", "/top"), "125");
+  const open = (device: string, line: string) =>
+    daemon.weft("run", "--rm", "--device", device, image, "sh", "-c", line);
+  assert.equal((await open("/dev/kmsg:/log:w", ": > /log")).status, 0);
+  assert.match((await open("/dev/kmsg:/log:r", ": > /log")).stderr, /not permitted/);
+  assert.match((await open("/dev/missing", ":")).stderr, /this host has no device \/dev\/missing/);
+});
 
-imageTest("a pull leaves nothing when its user or its daemon is killed", async (daemon, registry) => {
+imageTest("cleans up a pull when the client or the daemon is killed", async (daemon, registry) => {
   const image = imageOf([busybox, [{ name: "large", content: randomBytes(100_000) }]]);
   const name = registry.push("slow:1", image);
   registry.stalled = [...image.blobs.keys()][2];
@@ -166,7 +163,10 @@ imageTest("a pull leaves nothing when its user or its daemon is killed", async (
     if (victim === "user") pull.child.kill("SIGKILL");
     else await daemon.kill().then(() => daemon.start());
     await pull.end();
-    await until(`the ${victim}'s pull is gone`, () => !existsSync(join(daemon.root, "images/scratch")));
+    await until(
+      `the pull is cleaned up after killing the ${victim}`,
+      () => !existsSync(join(daemon.root, "images/scratch")),
+    );
     assert.deepEqual([layers(), daemon.processes().filter(({ what }) => what.includes("skopeo"))], [[], []]);
   }
   registry.stalled = undefined;
@@ -174,7 +174,7 @@ imageTest("a pull leaves nothing when its user or its daemon is killed", async (
 });
 
 imageTest(
-  "a user logs in, imports an archive, and is shown the line for a program of the host",
+  "supports login and image import, and suggests --rootfs for a host binary",
   async (daemon, registry) => {
     const image = registry.push("app:1", imageOf([busybox]));
     registry.login = "ann:secret";

@@ -7,7 +7,7 @@ import { findProgram } from "../../peers/programs.ts";
 import { until } from "../until.ts";
 import { withDaemon } from "./test-daemon.ts";
 
-test("restart policies wait for host resources that are late at boot", () =>
+test("restart policies retry until host resources become available after boot", () =>
   withDaemon(async (daemon) => {
     const disk = join(daemon.folder, "disk");
     mkdirSync(join(disk, "share"), { recursive: true });

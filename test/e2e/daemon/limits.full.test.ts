@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** A command that prints a limit of its sandbox: from cgroups of version 2, or otherwise of version 1. */
+/** A command that prints a container limit from cgroup v2, falling back to cgroup v1. */
 const limit = (second: string, first: string) => [
   ...["busybox", "sh", "-c"],
   `cat /sys/fs/cgroup/${second} 2>/dev/null || cat /sys/fs/cgroup/${first}`,
@@ -12,8 +12,8 @@ async function inSandbox(daemon: TestDaemon, options: readonly string[], command
   return daemon.weft("run", "--rm", ...options, "--rootfs", "/", ...command);
 }
 
-suite("limits of a sandbox", () => {
-  test("are set in its cgroup", () =>
+suite("container resource limits", () => {
+  test("applies memory, PID, CPU and open file limits", () =>
     withDaemon(async (daemon) => {
       const printed = async (options: readonly string[], command: readonly string[]) =>
         (await inSandbox(daemon, options, command)).stdout.trim();
@@ -27,7 +27,7 @@ suite("limits of a sandbox", () => {
       assert.equal(await printed(["--ulimit", "nofile=100:200"], files), "200");
     }));
 
-  test("are enforced: a command that needs more memory is killed, and one that starts more processes fails", () =>
+  test("kills a container over its memory limit, and fails forks over the PID limit", () =>
     withDaemon(async (daemon) => {
       const greedy = [
         "busybox",
@@ -44,7 +44,7 @@ suite("limits of a sandbox", () => {
         "-c",
         "for i in $(busybox seq 40); do busybox sleep 9 & done; echo all",
       ];
-      // The threads of runc count too, until the command begins. It starts more of them on a busy machine.
+      // runc's threads count toward the limit during startup, and it spawns more on a busy machine.
       const refused = await inSandbox(daemon, ["--pids-limit", "20"], forks);
       assert.doesNotMatch(refused.stdout, /all/);
       assert.match(refused.stderr, /fork/);

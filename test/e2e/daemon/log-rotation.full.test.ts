@@ -28,7 +28,7 @@ test("container logs keep the newest lines, and stay bounded while the daemon is
     const assertRotates = async () => {
       do {
         await printLine();
-        await until("the log is linked", () => statSync(LogPath).nlink === 2);
+        await until("the log file is hard-linked", () => statSync(LogPath).nlink === 2);
       } while (lines.length % 36 !== 30);
       assert.deepEqual((await daemon.ok("logs", "app")).split("\n"), lines.slice(-21));
       assertBounded();

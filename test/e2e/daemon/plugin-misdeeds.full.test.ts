@@ -7,10 +7,10 @@ import { linksIn } from "../test-host.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** A misdeed, and what the user reads. */
+/** A fault to inject into a plugin method, and the error that the user should see. */
 type Case = readonly [method: string, misdeed: Omit<Misdeed, "method">, message: RegExp];
 
-/** The misdeeds that every method allows, if weft has a name by which the work can be undone. */
+/** Faults that apply to any method for which weft already has an ID to roll back with. */
 const anywhere = (method: string): readonly Case[] => [
   [
     method,
@@ -84,7 +84,7 @@ const inContainers: readonly Case[] = [
   ...anywhere("NetworkDriver.ProgramExternalConnectivity"),
 ];
 
-/** Everything that a failed command could leave behind. */
+/** Captures all the state that a failed command could leak. */
 async function everything(daemon: TestDaemon, plugin: TestPlugin): Promise<unknown> {
   const lists = [await daemon.ok("ps", "-a"), await daemon.ok("network", "ls")];
   return [...lists, linksIn(daemon.netns), plugin.state];
@@ -94,7 +94,7 @@ function same(a: unknown, b: unknown): boolean {
   return JSON.stringify(a) === JSON.stringify(b);
 }
 
-/** Runs a command once for each case. It has to fail, name the plugin, and leave nothing. */
+/** Runs `command` once per fault, asserting that it fails, names the plugin and leaks nothing. */
 async function tempt(
   daemon: TestDaemon,
   plugin: TestPlugin,
@@ -110,12 +110,12 @@ async function tempt(
     assert.ok(!plugin.isTempted, `${what}: the plugin was not called`);
     assert.match(stderr, message, what);
     assert.ok(stderr.includes(plugin.name), stderr);
-    await until(`nothing is left of ${what}`, async () => same(await everything(daemon, plugin), before));
+    await until(`${what} is rolled back`, async () => same(await everything(daemon, plugin), before));
   }
 }
 
-suite("a plugin that lies, refuses, hangs or dies", () => {
-  test("is named in the error, and everything is as before", () =>
+suite("misbehaving plugins", () => {
+  test("names the plugin in the error and rolls back after a bad response or timeout", () =>
     withDaemon(
       async (daemon) => {
         const config = join(daemon.folder, "config.json");
@@ -140,7 +140,7 @@ suite("a plugin that lies, refuses, hangs or dies", () => {
       { started: false },
     ));
 
-  test("does not keep the daemon from ending", () =>
+  test("a hung plugin does not block daemon shutdown", () =>
     withDaemon(async (daemon) => {
       const plugin = new TestPlugin(daemon.netns.path);
       try {
@@ -164,7 +164,7 @@ suite("a plugin that lies, refuses, hangs or dies", () => {
     }));
 
   for (const method of ["NetworkDriver.CreateNetwork", "NetworkDriver.Join"])
-    test(`is told what to remove when it is back, after it died at ${method}`, () =>
+    test(`cleans up once a plugin that crashed in ${method} is back`, () =>
       withDaemon(async (daemon) => {
         const plugin = new TestPlugin(daemon.netns.path);
         try {
@@ -179,7 +179,7 @@ suite("a plugin that lies, refuses, hangs or dies", () => {
           assert.match(stderr, new RegExp(`plugin ${name} failed at ${method}: socket hang up`));
           await plugin.kill();
           await plugin.start();
-          await until("everything is as before", async () => same(await everything(daemon, plugin), before));
+          await until("the state is rolled back", async () => same(await everything(daemon, plugin), before));
           if (!method.endsWith("Join")) await daemon.ok(...create);
           await daemon.ok(...run);
           await daemon.ok("network", "rm", "net");

@@ -8,7 +8,7 @@ import { TestPlugin } from "../../peers/plugin.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** Runs a test with a daemon and a plugin, which has to have nothing left at the end. */
+/** Runs `work` with a daemon and a plugin, then checks that the plugin has no state left. */
 function withPlugin(work: (daemon: TestDaemon, plugin: TestPlugin) => Promise<void>): Promise<void> {
   return withDaemon(async (daemon) => {
     const plugin = new TestPlugin(daemon.netns.path);
@@ -24,13 +24,13 @@ function withPlugin(work: (daemon: TestDaemon, plugin: TestPlugin) => Promise<vo
 
 const sleeper = ["busybox", "sleep", "1000"];
 
-/** Creates a network of the plugin, with its addresses. */
+/** Creates a network that uses the plugin as both network driver and IPAM driver. */
 function create(daemon: TestDaemon, { name }: TestPlugin, ...options: readonly string[]): Promise<string> {
   return daemon.ok("network", "create", "-d", name, "--ipam-driver", name, ...options, "net");
 }
 
-suite("plugins for Docker", () => {
-  test("a network of a plugin connects containers, by the plugin's addresses, links and routes", () =>
+suite("Docker network plugins", () => {
+  test("connects containers using the plugin's addresses, interfaces and routes", () =>
     withPlugin(async (daemon, plugin) => {
       const id = await create(daemon, plugin, "-o", "route=10.99.0.0/16");
       const calls = plugin.calls();
@@ -82,10 +82,10 @@ suite("plugins for Docker", () => {
       await daemon.ok("rm", "-f", "web");
       await daemon.ok("network", "rm", "net");
       await plugin.untilEmpty();
-      assert.ok(!daemon.log().includes("left to the plugin"), "weft gave every link back");
+      assert.ok(!daemon.log().includes("left to the plugin"), "weft returned every interface to the plugin");
     }));
 
-  test("weft's own addresses work too, and the plugin chooses the MAC address", () =>
+  test("works with the built-in IPAM driver and a plugin-assigned MAC address", () =>
     withPlugin(async (daemon, plugin) => {
       await daemon.ok("network", "create", "-d", plugin.name, "--subnet", "10.5.0.0/24", "net");
       await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
@@ -98,10 +98,10 @@ suite("plugins for Docker", () => {
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("the way out can be a router outside of the subnet, or another network", () =>
+  test("sets the default route via an off-subnet gateway, or via another network", () =>
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
-      // Calico's plugin answers so.
+      // This is how Calico's plugin responds.
       plugin.misbehave({
         method: "NetworkDriver.Join",
         answer: {
@@ -112,7 +112,7 @@ suite("plugins for Docker", () => {
       const routes = await daemon.ok(..."run --rm --network net --rootfs / busybox ip route".split(" "));
       assert.match(routes, /^default via 169\.254\.1\.1 dev plug0 *\n.*169\.254\.1\.1 dev plug0/s);
 
-      // Other plugins name no gateway. Then another network is the way out.
+      // Some plugins return no gateway, so another network provides the default route.
       plugin.misbehave({ method: "NetworkDriver.Join", answer: { Gateway: "" } });
       const both = ["--network", "net", "--network", "bridge"];
       await daemon.ok("run", "-d", "--name", "web", "-p", "8080:80", ...both, "--rootfs", "/", ...sleeper);
@@ -122,7 +122,7 @@ suite("plugins for Docker", () => {
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("for a missing plugin, the message says where weft looked", () =>
+  test("lists the searched paths when a plugin is not found", () =>
     withDaemon(async (daemon) => {
       for (const options of [
         ["-d", "nope"],
@@ -137,7 +137,7 @@ suite("plugins for Docker", () => {
       }
     }));
 
-  test("networks survive restarts of the daemon and of the plugin, whoever comes first", () =>
+  test("networks survive a restart in which the daemon comes up before the plugin", () =>
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
       await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
@@ -146,7 +146,7 @@ suite("plugins for Docker", () => {
       await daemon.start();
       const refused = await daemon.weft(..."run --rm --network net --rootfs / busybox true".split(" "));
       assert.match(refused.stderr, /plugin weft-test-\S+ failed at Plugin.Activate: connect ECONNREFUSED/);
-      // What has to be removed meanwhile, the plugin learns when it is back.
+      // Removals made while the plugin is down are sent to it when it returns.
       await daemon.ok("rm", "-f", "web");
       assert.equal(Object.keys(plugin.state.joined).length, 1);
       await plugin.start();
@@ -161,7 +161,7 @@ suite("plugins for Docker", () => {
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("an IPAM plugin that forgets is told at the next start what it has given", () =>
+  test("replays allocations to a stateless IPAM plugin on daemon startup", () =>
     withPlugin(async (daemon, plugin) => {
       await plugin.kill();
       await plugin.start("forgets");
@@ -175,13 +175,15 @@ suite("plugins for Docker", () => {
       await daemon.start();
       const text = await daemon.ok(..."run --rm --network net --rootfs / busybox ip address".split(" "));
       assert.match(text, /inet 10\.77\.0\.3\/24/);
-      // The address of the command that has ended is free again.
-      await until("the pools are as before", () => isDeepStrictEqual(plugin.state.pools, pools));
+      // The exited container's address is released.
+      await until("the pools are back to their previous state", () =>
+        isDeepStrictEqual(plugin.state.pools, pools),
+      );
       await daemon.ok("rm", "-f", "web");
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("after a reboot, containers get new endpoints as soon as the plugin is there", () =>
+  test("recreates endpoints after a reboot as soon as the plugin is available", () =>
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
       await daemon.ok(
@@ -193,27 +195,27 @@ suite("plugins for Docker", () => {
       await plugin.kill();
       const pids = daemon.processes().map(({ pid }) => pid);
       for (const pid of pids) process.kill(pid, "SIGKILL");
-      await until("no process is left", () => !pids.some((pid) => existsSync(`/proc/${pid}`)));
-      execFileSync("umount", ["-l", join(daemon.root, "run")]); // with the namespaces of all sandboxes
+      await until("all processes have exited", () => !pids.some((pid) => existsSync(`/proc/${pid}`)));
+      execFileSync("umount", ["-l", join(daemon.root, "run")]); // also drops all container namespaces
       rmSync(plugin.socketPath);
       await daemon.start();
-      await until("weft has tried", () => daemon.log().includes("there is no plugin at"));
+      await until("weft has tried to reach the plugin", () => daemon.log().includes("there is no plugin at"));
       await plugin.start();
-      await until("web runs again", async () => {
+      await until("web is running again", async () => {
         const { Status, RestartCount } = (await daemon.client.container("web")).State;
         return Status === "running" && RestartCount > 0;
       });
       const pinged = await daemon.ok("exec", "web", "busybox", "ping", "-c1", "10.77.0.1");
       assert.match(pinged, /1 packets received/);
       await until(
-        "the plugin has removed the former endpoint",
+        "the plugin has removed the old endpoint",
         () => plugin.state.endpoints[former] === undefined,
       );
       await daemon.ok("rm", "-f", "web");
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("weft can be removed although a plugin is gone for good", () =>
+  test("purges with a warning when a plugin is permanently gone", () =>
     withDaemon(async (daemon) => {
       const plugin = new TestPlugin(daemon.netns.path);
       try {
@@ -226,7 +228,7 @@ suite("plugins for Docker", () => {
         const purge = await daemon.weft("down", "--purge", "-f");
         assert.equal(purge.status, 1);
         assert.match(purge.stderr, /^weft: warning: a driver could not clean up: /);
-        // What the plugin has left is not weft's.
+        // These links belong to the plugin, so weft does not remove them.
         for (const id of Object.keys(networks))
           daemon.netns.exec("ip", "link", "delete", `wpb${id.slice(0, 8)}`);
         for (const id of Object.keys(endpoints))

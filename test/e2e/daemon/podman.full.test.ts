@@ -11,20 +11,20 @@ import { findProgram, runProgram } from "../../peers/programs.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** Podman 5 gives containers no right to ping. */
+/** Podman 5 does not grant NET_RAW by default, and ping needs it. */
 const ping = ["--cap-add", "NET_RAW", "box", "ping"];
 
 /** Runs Podman and returns its output. */
 type Podman = (...args: readonly string[]) => Promise<string>;
 
-/** A version of Podman, and how it finds the networks and the plugin of weft. */
+/** A Podman version and how it discovers weft's networks and plugin. */
 interface Version {
   readonly program: () => string;
-  /** The key of the daemon's configuration for the folder with Podman's networks. */
+  /** The daemon config key for Podman's network config directory. */
   readonly key: string;
-  /** The plugin in scripts/package, and its name in the folder for plugins. */
+  /** The plugin's file name in scripts/package, and its name once installed. */
   readonly plugin: readonly [string, string];
-  /** Lines of the sections `network` and `engine` of containers.conf. */
+  /** Extra lines for the `network` and `engine` sections of containers.conf. */
   readonly network: (plugins: string) => string;
   readonly engine?: () => string;
 }
@@ -47,8 +47,8 @@ conmon_path = ["${findProgram("conmon")}"]`,
 } satisfies Readonly<Record<string, Version>>;
 
 /**
- * Runs `work` with a daemon, and with a Podman that is set up as docs/guides/podman.md says. Podman's files are in the test's
- * folder. Its image `box` has busybox.
+ * Runs `work` with a daemon and Podman, set up as in docs/guides/podman.md. Podman keeps its state in the
+ * test directory and has a busybox image named `box`.
  */
 function withPodman(
   version: Version,
@@ -89,7 +89,7 @@ function setUpPodman({ folder, netns, socketPath }: TestDaemon, version: Version
   };
   const bin = join(folder, "bin");
   const plugins = join(folder, "plugins");
-  // Podman passes on only some variables when a container ends.
+  // Podman passes only some environment variables to the plugin when a container exits.
   script(join(bin, "weft"), `WEFT_HOST=${socketPath} exec ${process.execPath} ${weftProgram} "$@"`);
   const [plugin, name] = version.plugin;
   script(
@@ -126,7 +126,7 @@ ${version.network(plugins)}
 }
 
 for (const [name, version] of Object.entries(versions)) {
-  test(`containers of ${name} and of weft find each other, through restarts, until they are removed`, () =>
+  test(`${name} and weft containers reach each other by name, across restarts, until removed`, () =>
     withPodman(version, async (daemon, podman) => {
       const fetch = (url: string) => runProgram(daemon.netns.path, "busybox", ["wget", "-qO-", url]);
       const names = () => daemon.ok("ps", "--format", "{{.Names}}");
@@ -150,7 +150,7 @@ for (const [name, version] of Object.entries(versions)) {
         await podman("run", "--rm", "--network", "app", ...ping, "-c1", "native"),
         /1 packets received/,
       );
-      await until("the containers are gone", async () => (await names()) === "native\nweb");
+      await until("the temporary containers are removed", async () => (await names()) === "native\nweb");
 
       await podman("restart", "--time", "0", "web");
       await until("the port is open again", () => fetch("http://127.0.0.1:8080/").then(Boolean, () => false));
@@ -163,7 +163,7 @@ for (const [name, version] of Object.entries(versions)) {
       await assert.rejects(fetch("http://127.0.0.1:8080/"));
     }));
 
-  test(`a container that ${name} removed while weft was down is gone after weft's start`, () =>
+  test(`cleans up on startup a container that ${name} removed while the daemon was down`, () =>
     withPodman(version, async (daemon, podman) => {
       await daemon.ok("network", "create", "app");
       const start = (name: string) =>
@@ -183,7 +183,7 @@ for (const [name, version] of Object.entries(versions)) {
     }));
 }
 
-test("Podman 5 creates networks of weft, and keeps its own", () =>
+test("Podman 5 can create weft networks, and weft does not overwrite Podman's own", () =>
   withPodman(versions["Podman 5"], async (daemon, podman) => {
     const create = ["network", "create", "--driver", "weft", "--subnet", "10.9.0.0/24", "app"];
     await podman(...create);

@@ -1,16 +1,16 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
 
-/** A process that belongs to a daemon, and the reason. */
+/** A process that is associated with a test daemon. */
 export interface ProcessTrace {
   readonly pid: number;
-  /** The description for people: `process 4711 (busybox sleep 9) runs in a sandbox`. */
+  /** A human-readable description, e.g. `process 4711 (busybox sleep 9) runs in a sandbox`. */
   readonly what: string;
 }
 
 /**
- * Returns the processes, except this one, that were started with the path of the daemon's folder, have a file in it
- * open, or run in a sandbox.
+ * Finds other processes that have the daemon's directory on their command line, hold a file open in it, or
+ * run in one of its containers.
  */
 export function processTraces(folder: string): readonly ProcessTrace[] {
   const traces: ProcessTrace[] = [];
@@ -23,12 +23,12 @@ export function processTraces(folder: string): readonly ProcessTrace[] {
   return traces;
 }
 
-/** Returns a process's command line for people. Empty if the process has ended. */
+/** Returns a process's space-separated command line, or "" if it has exited. */
 export function commandLine(pid: number): string {
   return text(`/proc/${pid}/cmdline`).replaceAll("\0", " ").trim();
 }
 
-/** Returns a process's start time in clock ticks since the boot, or undefined if it has ended (proc_pid_stat(5)). */
+/** Returns the start time in clock ticks since boot (proc_pid_stat(5)), or undefined after exit. */
 export function startTicksOf(pid: number): number | undefined {
   const stat = text(`/proc/${pid}/stat`);
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
@@ -43,8 +43,8 @@ function traceOf(pid: number, folder: string): string | undefined {
 }
 
 /**
- * Returns the path of the file that a process sees as /etc/hosts, on the file's own file system
- * (proc_pid_mountinfo(5)). Empty if the file belongs to the root.
+ * Returns the source of the process's /etc/hosts bind mount, relative to the source file system
+ * (proc_pid_mountinfo(5)), or "" if there is no such mount.
  */
 function hostsFile(pid: number): string {
   const fields = text(`/proc/${pid}/mountinfo`)
@@ -57,7 +57,7 @@ function descriptors(pid: number): readonly string[] {
   try {
     return readdirSync(`/proc/${pid}/fd`).map((fd) => link(`/proc/${pid}/fd/${fd}`));
   } catch {
-    return []; // the process has ended
+    return []; // the process exited
   }
 }
 

@@ -7,9 +7,9 @@ import { WeftProcess } from "../../cli/weft-program.ts";
 import { withHost } from "../../readme/typing-host.ts";
 import { withDaemon } from "./test-daemon.ts";
 
-suite("weft down --purge does not remove", () => {
-  test("the default folders, if another daemon was meant and does not answer", () =>
-    // Uses a host with its own /var/lib and /run, because a failure would remove them.
+suite("weft down --purge safeguards", () => {
+  test("keeps the default directories when the command targets another, unreachable daemon", () =>
+    // Use a private /var/lib and /run, because a regression would delete the real directories.
     withHost(async ({ "": shell }) => {
       await shell?.type("mkdir /var/lib/weft /run/weft");
       for (const [line, socket] of [
@@ -28,10 +28,10 @@ suite("weft down --purge does not remove", () => {
       assert.notEqual((await shell?.type("ls -d /var/lib/weft /run/weft"))?.status, 0);
     }));
 
-  test("the folders of a running daemon, unless its own socket is used", () =>
+  test("refuses to purge a running daemon except through its own socket", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
-      // Names the daemon's root folder with another run folder, where no daemon answers.
+      // The daemon's root directory, but a different run directory with no daemon listening.
       const other = join(daemon.folder, "other");
       const refused = await new WeftProcess(join(other, "weft.sock"), [
         ...["down", "--purge", "-f", "--root", daemon.root, "--run", other, "--netns", daemon.netns.path],
@@ -40,7 +40,7 @@ suite("weft down --purge does not remove", () => {
       assert.match(refused.stderr, new RegExp(`^weft: another controller \\(pid ${daemon.pid}\\)`, "m"));
       assert.equal((await daemon.client.container("box")).State.Running, true);
       assert.equal(await daemon.ok("drift"), "");
-      // Names another root folder with the namespace of the running daemon.
+      // A different root directory, but the running daemon's namespace.
       const empty = await new WeftProcess(join(other, "weft.sock"), [
         ...[
           "down",
@@ -60,7 +60,7 @@ suite("weft down --purge does not remove", () => {
       assert.equal(await daemon.ok("drift"), "");
     }));
 
-  test("a disk that is mounted as the root folder", () =>
+  test("empties a root directory that is a mount point, but keeps the mount", () =>
     withDaemon(
       async (daemon) => {
         await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
@@ -76,7 +76,7 @@ suite("weft down --purge does not remove", () => {
       },
     ));
 
-  test("a symbolic link to the root folder, whose sandboxes also survive a restart of the daemon", () =>
+  test("supports a symlinked root directory across restarts, and keeps the symlink on purge", () =>
     withDaemon(
       async (daemon) => {
         await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
@@ -96,7 +96,7 @@ suite("weft down --purge does not remove", () => {
       },
     ));
 
-  test("files that weft did not create", () =>
+  test("refuses to purge a directory with files that weft did not create", () =>
     withDaemon(
       async (daemon) => {
         const folder = join(daemon.folder, "somebodys");
@@ -118,7 +118,7 @@ suite("weft down --purge does not remove", () => {
       { started: false },
     ));
 
-  test("files that weft did not create, in the folders of a running daemon, which continues", () =>
+  test("leaves the daemon running when its directories contain unknown files", () =>
     withDaemon(async (daemon) => {
       const stranger = join(daemon.root, "weft.bak");
       writeFileSync(stranger, "a backup");
@@ -132,8 +132,8 @@ suite("weft down --purge does not remove", () => {
     }));
 });
 
-suite("weft down --purge removes everything", () => {
-  test("whatever the settings of the daemon were", () =>
+suite("weft down --purge", () => {
+  test("removes everything even if the daemon had a custom configuration", () =>
     withDaemon(
       async (daemon) => {
         const config = join(daemon.folder, "weft.json");

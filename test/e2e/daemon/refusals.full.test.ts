@@ -10,7 +10,7 @@ const command = (facts: object = {}) => ({ Command: { Args: ["true"], ...facts }
 const onBridge = (facts: object) => ({ Networks: [{ Network: "bridge", ...facts }], ...command() });
 const onNet = (facts: object) => ({ Networks: [{ Network: "net", ...facts }], ...command() });
 
-/** Invalid sandboxes that are refused before anything is created, with and without start. */
+/** Container requests that fail validation up front, whether or not `start` is set. */
 const sandboxes: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
   [
     { Name: "a b" },
@@ -214,7 +214,7 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
   ],
 ];
 
-/** Sandboxes that can only be refused when they start, because the host refuses. */
+/** Container requests that fail only at start, because the error depends on the host. */
 const starts: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
   [
     { Sysctls: { "net.nope.foo": "1" }, ...command() },
@@ -264,7 +264,7 @@ const networks: readonly (readonly [NetworkCreateInput, ...Refused])[] = [
   [{ Name: "n", ConfigFrom: "nope" }, "NETWORK_NOT_FOUND", 'configuration network "nope" does not exist'],
 ];
 
-/** The state that a refused request must not change. */
+/** Captures the state that a rejected request must not change. */
 async function stateOf(daemon: TestDaemon) {
   const { client, netns } = daemon;
   return {
@@ -276,9 +276,7 @@ async function stateOf(daemon: TestDaemon) {
   };
 }
 
-/**
- * Runs requests that must be refused, one after the other. Returns those that were not refused with the expected error.
- */
+/** Checks requests that should fail, and collects those that don't fail with the expected error. */
 class Refusals {
   readonly others: string[] = [];
 
@@ -292,8 +290,8 @@ class Refusals {
   }
 }
 
-suite("invalid requests to a daemon", () => {
-  test("create refuses an invalid sandbox, and nothing changes", () =>
+suite("invalid API requests", () => {
+  test("rejects invalid containers and networks without changing any state", () =>
     withDaemon(async (daemon) => {
       const { client } = daemon;
       await daemon.ok("network", "create", "net");
@@ -312,7 +310,7 @@ suite("invalid requests to a daemon", () => {
       assert.deepEqual(refusals.others, []);
       assert.deepEqual(await stateOf(daemon), before);
       assert.doesNotMatch(daemon.log(), /removal-failed/);
-      // A stopped sandbox cannot be connected to a network that would prevent its start.
+      // A stopped container cannot be connected to a network in a way that would keep it from starting.
       await client.createContainer({ Name: "closed", ...command() });
       for (const [network, facts, code] of [
         ["host", {}, "INVALID_OPTION"],

@@ -19,8 +19,8 @@ const run = ["run", "--rm", "--rootfs", "/"];
 const runs = (daemon: TestDaemon, words: string) =>
   daemon.processes().some(({ pid }) => commandLine(pid).endsWith(words));
 
-suite("commands in the foreground, with a daemon on another host", () => {
-  test("run passes streams, signals and statuses, and leaves no sandbox", () =>
+suite("foreground containers with a remote daemon", () => {
+  test("run forwards streams, signals and exit codes, and removes the container", () =>
     withDaemon(async (daemon) => {
       const large = randomBytes(6_000_000).toString("base64");
       const copy = await start(
@@ -47,10 +47,10 @@ suite("commands in the foreground, with a daemon on another host", () => {
         `(${remote} ${run.join(" ")} yes; echo "status $?" >&2) | head -1`,
       );
       await terminal.shows("status 141");
-      await until("no sandbox is left", async () => (await daemon.ok("ps", "-aq")) === "");
+      await until("no container is left", async () => (await daemon.ok("ps", "-aq")) === "");
     }));
 
-  test("run and exec have a terminal, and attach finds a command again after the keys that detach", () =>
+  test("run and exec allocate a TTY, and attach reconnects after a detach", () =>
     withDaemon(async (daemon) => {
       await checkTerminal(daemon, `${remote} run --rm -it --rootfs / busybox sh`);
       const script = `${remote} run -it --name box --rootfs / busybox sh; echo "first $?"; ${remote} attach box; echo "second $?"`;
@@ -63,19 +63,22 @@ suite("commands in the foreground, with a daemon on another host", () => {
       await terminal.shows("second 5");
     }));
 
-  test("a command outlives its client, and a program of exec ends with its client or with the daemon", () =>
+  test("a container outlives its client, but an exec process exits with its client or the daemon", () =>
     withDaemon(async (daemon) => {
       const clients = [start(daemon, "run", "--name", "box", "--rootfs", "/", "sleep", "4320")];
-      await until("the command runs", () => runs(daemon, "sleep 4320"));
+      await until("the container is running", () => runs(daemon, "sleep 4320"));
       clients.push(start(daemon, "exec", "box", "sleep", "4321"));
       const last = start(daemon, "exec", "box", "sleep", "4322");
-      await until("the programs run", () => runs(daemon, "sleep 4321") && runs(daemon, "sleep 4322"));
+      await until(
+        "the exec processes are running",
+        () => runs(daemon, "sleep 4321") && runs(daemon, "sleep 4322"),
+      );
       for (const { child } of clients) child.kill("SIGKILL");
-      await until("the program has ended", () => !runs(daemon, "sleep 4321"));
+      await until("the first exec process has exited", () => !runs(daemon, "sleep 4321"));
       await daemon.kill("SIGTERM");
       const { status, stderr } = await last.end();
       assert.deepEqual([status, /the connection to sandbox box broke/.test(stderr)], [125, true]);
-      await until("the other program has ended", () => !runs(daemon, "sleep 4322"));
+      await until("the second exec process has exited", () => !runs(daemon, "sleep 4322"));
       assert.ok(runs(daemon, "sleep 4320"));
       await daemon.start();
     }));

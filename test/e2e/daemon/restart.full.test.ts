@@ -33,9 +33,9 @@ async function events({ client }: TestDaemon, since: string | undefined, count: 
   return found;
 }
 
-suite("a restart of the daemon", () => {
+suite("daemon restart", () => {
   for (const signal of ["SIGTERM", "SIGKILL"] as const)
-    test(`by ${signal}: commands, addresses, ports and connections continue`, () =>
+    test(`keeps containers, addresses, ports and connections across a restart after ${signal}`, () =>
       withDaemon(
         async (daemon) => {
           await daemon.ok("network", "create", "--ipv6", "back");
@@ -46,7 +46,7 @@ suite("a restart of the daemon", () => {
           await daemon.ok(..."run -d --name other -p 53/udp --rootfs / busybox sleep 1000".split(" "));
           await daemon.ok("network", "connect", "back", "other");
           await until(
-            "the server listens",
+            "the server is listening",
             async () =>
               (await daemon.weft("exec", "echo", "busybox", "nc", "-w", "2", "127.0.0.1", "7000")).status ===
               0,
@@ -73,13 +73,13 @@ suite("a restart of the daemon", () => {
         { prepare: joinToHost },
       ));
 
-  test("a command in the foreground continues and returns its exit status", () =>
+  test("a foreground container keeps running and returns its exit code", () =>
     withDaemon(async (daemon) => {
       const running = daemon.open(
         ..."run -i --name front --rootfs / busybox sh -c".split(" "),
         "read x; exit 5",
       );
-      await until("the command runs", async () => {
+      await until("the container is running", async () => {
         const listed = await daemon.client.containers();
         return listed.some(({ Name, State }) => Name === "front" && State === "running");
       });
@@ -90,7 +90,7 @@ suite("a restart of the daemon", () => {
       assert.equal((await daemon.client.container("front")).State.ExitCode, 5);
     }));
 
-  test("commands that ended in the meantime are reported, and restarted if their policy says so", () =>
+  test("detects containers that exited while the daemon was down, and applies their restart policies", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "once", "--rootfs", "/", "busybox", "sleep", "1000");
       await daemon.ok("run", "-d", "--name", "gone", "--rm", "--rootfs", "/", "busybox", "sleep", "1000");
@@ -98,10 +98,10 @@ suite("a restart of the daemon", () => {
       const pids = (await facts(daemon)).map(({ Pid }) => Pid);
       await daemon.kill();
       for (const pid of pids) process.kill(pid, "SIGKILL");
-      await until("nothing of them is left", () => !pids.some((pid) => existsSync(`/proc/${pid}`)));
+      await until("the processes have exited", () => !pids.some((pid) => existsSync(`/proc/${pid}`)));
       await daemon.start();
       await until(
-        "the command runs again",
+        "the container is running again",
         async () => (await daemon.client.container("lasting")).State.Running,
       );
       const { Status, ExitCode } = (await daemon.client.container("once")).State;
@@ -110,7 +110,7 @@ suite("a restart of the daemon", () => {
       await assert.rejects(daemon.client.container("gone"), { code: "CONTAINER_NOT_FOUND" });
     }));
 
-  test("a client continues to follow events without gaps", () =>
+  test("a client can resume the event stream without gaps", () =>
     withDaemon(async (daemon) => {
       const following = events(daemon, "0", Number.POSITIVE_INFINITY);
       await daemon.client.createNetwork({ Name: "one" });

@@ -16,16 +16,14 @@ const create = (name: string) => {
   return `${head(`Content-Length: ${body.length}\r\n`)}${body}`;
 };
 
-/**
- * Runs `work`. Afterwards no connection may be left, and the host may have nothing that the daemon does not describe.
- */
+/** Runs `work`, then asserts that the daemon leaked no connections or host resources. */
 async function leavingNothing(daemon: TestDaemon, work: () => Promise<void>): Promise<void> {
-  await daemon.ok("run", "--rm", "--rootfs", "/", "busybox", "true"); // the first request loads code that stays loaded
+  await daemon.ok("run", "--rm", "--rootfs", "/", "busybox", "true"); // warm up lazily loaded code
   const before = descriptors(daemon);
   await work();
   await until(
     "the connections are closed",
-    // A few descriptors belong to the process that is kept ready for the next command.
+    // Allow a few descriptors for the spare process that is kept ready for the next container.
     () => connections(daemon) === 0 && descriptors(daemon) < before + 5,
     () => `${connections(daemon)} connections; ${descriptors(daemon)} descriptors, ${before} before`,
   );
@@ -37,20 +35,20 @@ function descriptors({ pid }: TestDaemon): number {
   return readdirSync(`/proc/${pid}/fd`).length;
 }
 
-/** Returns the number of connections to the daemon's socket. They are sockets with its name in state 3, connected. */
+/** Counts API connections: /proc/net/unix entries with the socket's path in state 3 (connected). */
 function connections({ pid, socketPath }: TestDaemon): number {
   const sockets = readFileSync(`/proc/${pid}/net/unix`, "utf8").split("\n");
   return sockets.filter((line) => line.endsWith(` ${socketPath}`) && line.split(" ")[5] === "03").length;
 }
 
-/** Returns the largest resident memory that the daemon has had, in bytes. */
+/** Returns the daemon's peak resident memory in bytes. */
 function peakMemory({ pid }: TestDaemon): number {
   const [, kilobytes] = /^VmHWM:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, "utf8")) ?? [];
   return Number(kilobytes) * 1024;
 }
 
-suite("a daemon with badly behaved clients", () => {
-  test("200 incomplete requests do not delay others and change nothing", () =>
+suite("misbehaving API clients", () => {
+  test("200 incomplete requests neither block other clients nor change any state", () =>
     withDaemon((daemon) =>
       leavingNothing(daemon, async () => {
         const networks = await daemon.ok("network", "ls", "-q");
@@ -65,7 +63,7 @@ suite("a daemon with badly behaved clients", () => {
         );
         assert.equal(await daemon.ok("network", "ls", "-q"), networks);
         assert.equal((await daemon.weft("network", "create", "whole")).status, 0);
-        // The server's own tests check its time limits.
+        // Timeouts are covered by the server's unit tests.
         for (const socket of sockets) socket.destroy();
         assert.deepEqual((await daemon.client.networks()).map(({ Name }) => Name).sort(), [
           "bridge",
@@ -76,7 +74,7 @@ suite("a daemon with badly behaved clients", () => {
       }),
     ));
 
-  test("bodies of 100 MB are refused before they are read", () =>
+  test("rejects 100 MB request bodies without reading them in full", () =>
     withDaemon((daemon) =>
       leavingNothing(daemon, async () => {
         const before = peakMemory(daemon);
@@ -96,12 +94,12 @@ suite("a daemon with badly behaved clients", () => {
         };
         await Promise.all(Array.from({ length: 20 }, send));
         const grown = peakMemory(daemon) - before;
-        // Twenty bodies of the largest size, and Node's own memory for each connection.
-        assert.ok(grown < 150 * megabyte, `grown by ${Math.round(grown / megabyte)} MB`);
+        // Allow for 20 maximum-size bodies plus Node's per-connection overhead.
+        assert.ok(grown < 150 * megabyte, `memory grew by ${Math.round(grown / megabyte)} MB`);
       }),
     ));
 
-  test("500 connections are served at the same time, and further clients too", () =>
+  test("serves 500 concurrent connections and still accepts new clients", () =>
     withDaemon((daemon) =>
       leavingNothing(daemon, async () => {
         const clients = Array.from(
@@ -124,7 +122,7 @@ suite("a daemon with badly behaved clients", () => {
       }),
     ));
 
-  test("clients that disconnect during a change leave it complete or not begun", () =>
+  test("applies a change fully or not at all when the client disconnects", () =>
     withDaemon((daemon) =>
       leavingNothing(daemon, async () => {
         for (let i = 0; i < 20; i++) {
@@ -143,29 +141,29 @@ suite("a daemon with badly behaved clients", () => {
       }),
     ));
 
-  test("clients that are killed during a start or while they read output leave complete sandboxes", () =>
+  test("containers stay consistent when clients are killed during run or while following logs", () =>
     withDaemon((daemon) =>
       leavingNothing(daemon, async () => {
         const writer = ["busybox", "sh", "-c", "while :; do echo line; sleep 0.05; done"];
         await daemon.ok("run", "-d", "--name", "writer", "--rootfs", "/", ...writer);
         const readers = Array.from({ length: 5 }, () => daemon.open("logs", "-f", "writer"));
         for (const { child } of readers) if (child.stdout !== null) await once(child.stdout, "data");
-        // At different moments of the start.
+        // Kill the clients at different stages of container startup.
         const starters = [0, 60, 90, 120, 150].map((ms, i) => ({
           ms,
           process: daemon.open("run", "-d", "--name", `box${i}`, "--rootfs", "/", "busybox", "sleep", "1000"),
         }));
         const begun = Date.now();
         for (const { ms, process } of starters) {
-          await until("the moment has come", () => Date.now() - begun >= ms);
+          await until("the delay has elapsed", () => Date.now() - begun >= ms);
           process.child.kill("SIGKILL");
         }
         for (const one of readers) one.child.kill("SIGKILL");
         for (const one of [...readers, ...starters.map(({ process }) => process)]) await one.end();
         assert.equal((await daemon.client.container("writer")).State.Running, true);
-        // The daemon finishes the work for disconnected clients, and others see the result.
+        // The daemon completes a request even if its client has disconnected.
         const settled = async () => (await daemon.client.containers({ all: true })).every(isSettled);
-        await until("all started sandboxes are complete", settled);
+        await until("every container is created or running", settled);
         const { sandboxes } = await accountOf(daemon);
         for (const { Name } of sandboxes) await daemon.ok("container", "rm", "-f", Name);
       }),

@@ -5,12 +5,12 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 const settings = ["net.ipv4.ip_unprivileged_port_start", "net.ipv4.ping_group_range"];
 const files = settings.map((name) => `/proc/sys/${name.replaceAll(".", "/")}`);
-/** A command that prints the two sysctls that Docker sets in containers. */
+/** Runs a container and returns its values for the two sysctls that Docker sets by default. */
 const seen = async (daemon: TestDaemon, ...args: readonly string[]) =>
   (await daemon.ok("run", "--rm", ...args, "--rootfs", "/", "cat", ...files)).replaceAll(/\s+/g, " ");
 
-suite("settings of a sandbox", () => {
-  test("every user may listen on low ports, but only in namespaces that weft created", () =>
+suite("container settings", () => {
+  test("lets unprivileged users bind low ports, but only in namespaces that weft created", () =>
     withDaemon(async (daemon) => {
       assert.equal(await seen(daemon), "0 0 2147483647");
       assert.equal(await seen(daemon, "--network", "none"), "0 0 2147483647");
@@ -23,7 +23,7 @@ suite("settings of a sandbox", () => {
       await daemon.ok(...typed("run -d --name low -u 1000 --rootfs / busybox nc -l -p 80 -e id -u"));
       const ask = typed("run --rm --rootfs / busybox nc -w 5 low 80");
       let heard = await daemon.weft(...ask);
-      await until("the server listens", async () => {
+      await until("the server is listening", async () => {
         if (heard.stdout !== "") return true;
         heard = await daemon.weft(...ask);
         return heard.stdout !== "";
@@ -36,7 +36,7 @@ suite("settings of a sandbox", () => {
       assert.equal(await daemon.ok("drift"), "");
     }));
 
-  test("sysctls are set in the sandbox's namespace, kept by the next daemon, and refused with a message", () =>
+  test("sets sysctls in the container's namespace, keeps them across a restart, and rejects invalid ones", () =>
     withDaemon(async (daemon) => {
       const value = ["cat", "/proc/sys/net/ipv4/tcp_fin_timeout"] as const;
       const before = daemon.netns.exec(...value);
@@ -73,7 +73,7 @@ suite("settings of a sandbox", () => {
       assert.equal(await daemon.ok("drift"), "");
     }));
 
-  test("link-local addresses, a host name and a domain name", () =>
+  test("applies and validates link-local addresses, the hostname and the domain name", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("network", "create", "--ipv6", "--subnet", "fd77::/64", "net");
       const local = ["--link-local-ip", "169.254.7.7", "--link-local-ip", "fe80::77"];
@@ -96,7 +96,7 @@ suite("settings of a sandbox", () => {
       assert.equal(await daemon.ok("exec", "one", "cat", "/proc/sys/kernel/hostname"), "box");
       assert.equal(await daemon.ok("exec", "one", "cat", "/proc/sys/kernel/domainname"), "example.test");
       assert.match(await daemon.ok("exec", "one", "cat", "/etc/hosts"), /\tbox\.example\.test box$/m);
-      // In the foreground, the command line starts the command and must use the same settings.
+      // In the foreground the CLI starts the container itself, and must apply the same settings.
       const files = typed("cat /proc/sys/kernel/hostname /proc/sys/kernel/domainname");
       assert.equal(await daemon.ok("run", "--rm", ...names, "--rootfs", "/", ...files), "box\nexample.test");
       for (const [options, words] of [
@@ -128,7 +128,7 @@ suite("settings of a sandbox", () => {
       assert.equal((await daemon.ok("ps", "-aq")).split("\n").length, 1);
     }));
 
-  test("sandboxes are found by their ports, their age and their task", () =>
+  test("filters containers by port, creation order and is-task", () =>
     withDaemon(async (daemon) => {
       const listed = async (...filters: readonly string[]) =>
         daemon.ok("ps", "-a", "--format", "{{.Names}}", ...filters.flatMap((one) => ["--filter", one]));
@@ -155,12 +155,12 @@ suite("settings of a sandbox", () => {
         ],
       );
       await daemon.ok("stop", "-t", "0", "web");
-      assert.equal(await listed("publish=8080"), "", "a stopped sandbox publishes nothing");
+      assert.equal(await listed("publish=8080"), "", "a stopped container publishes no ports");
       assert.equal(await listed("expose=443"), "web");
     }));
 });
 
-/** Splits a command line into words. */
+/** Splits a command line into arguments. */
 function typed(line: string): readonly string[] {
   return line.split(" ");
 }

@@ -9,7 +9,7 @@ import { NotifySocket } from "../../notify-socket.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** Starts `weft daemon` as a service manager does. */
+/** Starts `weft daemon` the way a service manager would. */
 function asService(daemon: TestDaemon, socket: NotifySocket, born: "there" | "here"): ChildProcess {
   const args = [weftProgram, "daemon", ...daemon.folders];
   const options = {
@@ -21,10 +21,10 @@ function asService(daemon: TestDaemon, socket: NotifySocket, born: "there" | "he
   return daemon.outside.start(process.execPath, [...args, "--netns", daemon.netns.path], options);
 }
 
-suite("the daemon's signals", () => {
+suite("daemon signal handling", () => {
   for (const born of ["there", "here"] as const) {
-    const how = born === "there" ? "in the host's namespace" : "by --netns";
-    test(`a service manager is told when the daemon is ready and when it stops, started ${how}`, () =>
+    const how = born === "there" ? "in the host's namespace" : "with --netns";
+    test(`notifies the service manager of readiness and shutdown when started ${how}`, () =>
       withDaemon(
         async (daemon) => {
           const socket = new NotifySocket(join(daemon.folder, "notify"));
@@ -35,7 +35,7 @@ suite("the daemon's signals", () => {
               heard.push(...socket.heard());
               return heard.some((one) => one.startsWith("READY=1\nSTATUS="));
             });
-            const { Pid } = await daemon.client.info(); // the socket must answer by then
+            const { Pid } = await daemon.client.info(); // the API must be up by now
             assert.equal(Pid === child.pid, born === "there");
             // Processes that the daemon starts must not notify the service manager.
             const told = await daemon.ok("run", "--rm", "--rootfs", "/", "env");
@@ -53,7 +53,7 @@ suite("the daemon's signals", () => {
       ));
   }
 
-  test("SIGTERM, SIGINT and SIGHUP stop the daemon in order, and commands continue", () =>
+  test("shuts down gracefully on SIGTERM, SIGINT and SIGHUP, leaving containers running", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
       const { Pid } = (await daemon.client.container("box")).State;
@@ -65,15 +65,18 @@ suite("the daemon's signals", () => {
       }
     }));
 
-  test("a second signal ends it at once", () =>
+  test("exits immediately on a second signal", () =>
     withDaemon(async (daemon) => {
-      // The daemon waits for its running request: to stop a command that ignores SIGTERM.
+      // Hold up the shutdown with an in-flight request to stop a container that ignores SIGTERM.
       const deaf = "trap 'echo heard' TERM; echo up; while :; do sleep 1000 & wait; done";
       await daemon.ok("run", "-d", "--name", "deaf", "--rootfs", "/", "busybox", "sh", "-c", deaf);
-      await until("the command ignores SIGTERM", async () => (await daemon.ok("logs", "deaf")) === "up");
+      await until(
+        "the container has trapped SIGTERM",
+        async () => (await daemon.ok("logs", "deaf")) === "up",
+      );
       const stopping = daemon.open("stop", "-t", "600", "deaf");
       await until(
-        "the command is being stopped",
+        "the container has received SIGTERM",
         async () => (await daemon.ok("logs", "deaf")) === "up\nheard",
       );
       const ended = daemon.end("SIGTERM");
@@ -84,7 +87,7 @@ suite("the daemon's signals", () => {
       await daemon.ok("kill", "deaf");
     }));
 
-  test("the daemon continues if its log cannot be written", () =>
+  test("keeps running when the log cannot be written", () =>
     withDaemon(
       async (daemon) => {
         const full = openSync("/dev/full", "w");
@@ -96,7 +99,7 @@ suite("the daemon's signals", () => {
           stdio: ["ignore", full, full],
         });
         closeSync(full);
-        await until("the daemon answers", () =>
+        await until("the daemon responds", () =>
           daemon.client.info().then(
             () => true,
             () => false,

@@ -3,10 +3,10 @@ import { weftProgram } from "../../cli/weft-program.ts";
 import { until } from "../until.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
-/** A terminal of 24 lines and 80 columns in which a shell runs a script. The script can call `weft`. */
+/** Runs a shell script in an 80x24 pseudoterminal. The script can call `weft`. */
 export class Terminal {
   readonly #child: ChildProcess;
-  /** Everything that was shown so far, without carriage returns. */
+  /** All output so far, with carriage returns removed. */
   shown = "";
 
   constructor({ socketPath }: Pick<TestDaemon, "socketPath">, commands: string) {
@@ -22,10 +22,11 @@ export class Terminal {
     this.#child.stdin?.write(text);
   }
 
-  /** Changes the size, as a user who drags the window does. The script has to begin with `tty`. */
+  /** Resizes the terminal window. The script must start by running `tty`. */
   resize(rows: number, columns: number): void {
     const [device = ""] = this.shown.split("\n");
-    // stty would change the rows first, and then the columns. Of two sizes that arrive together, conmon 2.1.6 takes only the first.
+    // stty sets rows and columns separately, and conmon 2.1.6 drops the second of two resizes that arrive
+    // together.
     const script = `import os, sys, termios; termios.tcsetwinsize(os.open(sys.argv[1], os.O_NOCTTY), (${rows}, ${columns}))`;
     execFileSync("python3", ["-c", script, device]);
   }

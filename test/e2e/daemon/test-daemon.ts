@@ -24,55 +24,53 @@ import { lines, linksIn } from "../test-host.ts";
 import { until } from "../until.ts";
 import { type ProcessTrace, processTraces } from "./process-traces.ts";
 
-/** A network namespace that acts as a host, with a weft daemon that was started as users start it. */
+/** A real weft daemon process, running in a network namespace that stands in for the host. */
 export interface TestDaemon {
   readonly netns: TestNetns;
-  /** A neighbour of the host. Tests connect it if they need it. */
+  /** An external host. It is not connected to `netns` unless the test connects it. */
   readonly outside: TestNetns;
-  /** A folder for the test's own files. It contains the two folders below. */
+  /** The test's temporary directory, which contains `root` and `run`. */
   readonly folder: string;
   readonly root: string;
   readonly run: string;
   readonly socketPath: string;
-  /** The options `--root` and `--run`, for commands that have them. */
+  /** The `--root` and `--run` arguments, for commands that accept them. */
   readonly folders: readonly string[];
-  /** A client of the daemon. */
   readonly client: WeftClient;
-  /** The daemon's process. Throws if none was started. */
+  /** The daemon's PID. Throws if no daemon was started. */
   readonly pid: number;
-  /** Runs the command line without input. */
+  /** Runs the CLI with empty stdin. */
   weft(...args: readonly string[]): Promise<Ended>;
-  /** Runs the command line, which must succeed. Returns its output without surrounding spaces. */
+  /** Runs the CLI, asserts that it succeeds, and returns its trimmed stdout. */
   ok(...args: readonly string[]): Promise<string>;
-  /** Starts the command line without waiting for its end. */
+  /** Starts the CLI without waiting for it to exit. */
   open(...args: readonly string[]): WeftProcess;
-  /** Starts a daemon with `weft daemon`. Resolves when it is ready. Throws its output if it does not start. */
+  /** Runs `weft daemon` and resolves once it is ready. Throws with its output if startup fails. */
   start(...options: readonly string[]): Promise<readonly string[]>;
-  /** Starts a daemon without waiting for it. */
+  /** Starts the daemon without waiting for it to be ready. */
   launch(...options: readonly string[]): ChildProcess;
-  /** Ends the daemon by a signal, by default SIGKILL, and waits for its end. */
+  /** Kills the daemon (SIGKILL by default) and waits for it to exit. */
   kill(signal?: "SIGKILL" | "SIGTERM"): Promise<void>;
-  /** Sends the daemon a signal. Resolves with its exit status and the signal that ended it. */
+  /** Signals the daemon and resolves with `[exitCode, signal]` when it exits. */
   end(signal: NodeJS.Signals): Promise<readonly unknown[]>;
-  /** Returns the processes of the daemon, its sandboxes and its clients. */
+  /** Returns the processes of the daemon, its containers and its clients. */
   processes(): readonly ProcessTrace[];
-  /** Returns the log of all daemons so far. */
+  /** Returns the daemon log, including earlier runs. */
   log(): string;
 }
 
-/** Options of a test's daemon. */
 export interface TestDaemonOptions {
   /** False if the test starts the daemon itself. */
   readonly started?: boolean;
-  /** The name of the root folder in the test's folder. Default: `root`. */
+  /** The daemon's root directory, relative to the test directory. Default: `root`. */
   readonly root?: string;
   /** Called before the daemon starts. */
   readonly prepare?: (daemon: TestDaemon) => void | Promise<void>;
 }
 
 /**
- * Runs `work` with a new daemon. Afterwards removes everything with `weft down --purge`. Fails if a link, namespace,
- * mount, process, descriptor, file, nftables table or changed sysctl is left.
+ * Runs `work` with a new daemon, then cleans up with `weft down --purge`. Fails if any link, namespace,
+ * mount, process, file descriptor, file, nftables table or sysctl change is left behind.
  */
 export async function withDaemon(
   work: (daemon: TestDaemon) => Promise<void>,
@@ -139,7 +137,7 @@ class Daemon implements TestDaemon {
 
   /** Returns the warnings that `weft up` would print. */
   async start(...options: readonly string[]): Promise<readonly string[]> {
-    // the fourth stream of launch is a pipe
+    // `launch` opens fd 3 as a pipe.
     const told: unknown = JSON.parse(await text(this.launch(...options).stdio[3] as Readable));
     if (typeof told === "object" && told !== null && "warnings" in told && Array.isArray(told.warnings))
       return told.warnings.map(String);
@@ -189,7 +187,7 @@ class Daemon implements TestDaemon {
     return existsSync(this.#log) ? readFileSync(this.#log, "utf8") : "";
   }
 
-  /** The settings that weft may change and must restore. */
+  /** Captures the host state that weft may change and must restore. */
   traces() {
     const { netns } = this;
     return {
@@ -206,17 +204,17 @@ class Daemon implements TestDaemon {
     };
   }
 
-  /** As a user does it, with or without a running daemon. */
+  /** Purges through the CLI, whether or not the daemon is running. */
   async purge(): Promise<void> {
     this.#listContainers();
     const netns = ["--netns", this.netns.path];
     await this.ok("down", "--purge", "--volumes", "-f", ...this.folders, ...netns);
-    await this.kill(); // `weft down` waited for its end; this waits until Node has noticed
+    await this.kill(); // already exited; wait for Node to notice
   }
 
   async assertGone(before: ReturnType<Daemon["traces"]>): Promise<void> {
     // Killed processes may still exist for a moment.
-    await until("no process is left", () => this.processes().length === 0).catch(() => {});
+    await until("all processes have exited", () => this.processes().length === 0).catch(() => {});
     assert.deepEqual(this.traces(), before);
   }
 
@@ -225,12 +223,12 @@ class Daemon implements TestDaemon {
     if (existsSync(folder)) this.#containers = readdirSync(folder);
   }
 
-  /** Returns the end of the log for error messages. */
+  /** Returns the last lines of the log, for failure output. */
   lastWords(): string {
     return `The daemon's log ended:\n${this.log().split("\n").slice(-8).join("\n")}`;
   }
 
-  /** Returns the mount points below a folder, the deepest first. */
+  /** Returns the mount points under the test directory, deepest first. */
   #mounts(): readonly string[] {
     return lines(readFileSync("/proc/self/mountinfo", "utf8"))
       .map((line) => line.split(" ")[4] ?? "")
@@ -246,15 +244,15 @@ class Daemon implements TestDaemon {
       try {
         process.kill(pid, "SIGKILL");
       } catch {
-        // It has ended.
+        // Already exited.
       }
     }
     const cgroups = cgroupsOf(this.#containers);
     if (cgroups.length > 0) {
-      await until("no process is left", () => this.processes().length === 0).catch(() => {});
+      await until("all processes have exited", () => this.processes().length === 0).catch(() => {});
       spawnSync("rmdir", cgroups, { stdio: "ignore" });
     }
-    // With the mounts below, which the daemon may be removing itself.
+    // A lazy unmount also detaches submounts, which the daemon may be removing concurrently.
     for (const point of [join(this.root, "run"), ...this.#mounts()])
       spawnSync("umount", ["-l", point], { stdio: "ignore" });
     rmSync(this.folder, { recursive: true, force: true });

@@ -25,12 +25,12 @@ const onSwitch = (work: (daemon: TestDaemon) => Promise<void>) =>
 async function inspected(daemon: TestDaemon, name: string) {
   const [network] = JSON.parse(await daemon.ok("network", "inspect", name)) as readonly {
     Parent?: unknown;
-  }[]; // docs/reference/openapi.json has this format
+  }[]; // schema: docs/reference/openapi.json
   return network?.Parent;
 }
 
-suite("a macvlan network, by the daemon and the command line", () => {
-  test("is planned, created, described, used, and restored after a crash", () =>
+suite("macvlan networks via the daemon and CLI", () => {
+  test("plans, creates, inspects and uses a macvlan network, and restores it after a crash", () =>
     onSwitch(async (daemon) => {
       await daemon.start();
       const create = ["network", "create", "-d", "macvlan", ...subnet, "-o", `parent=${uplink}`, "lan"];
@@ -66,7 +66,7 @@ suite("a macvlan network, by the daemon and the command line", () => {
       assert.equal(linkState(daemon.netns, uplink).promiscuity, 0);
     }));
 
-  test("drift shows a new MTU of the parent until it is repaired, and names a missing parent", () =>
+  test("drift reports and repairs a parent MTU change, and reports a missing parent", () =>
     onSwitch(async (daemon) => {
       const config = join(daemon.folder, "daemon.json");
       writeFileSync(config, JSON.stringify({ "weft-self-repair": false }));
@@ -86,7 +86,7 @@ suite("a macvlan network, by the daemon and the command line", () => {
       await joinToSwitch(daemon);
       await daemon.ok("drift", "--repair");
       assert.equal(await daemon.ok("drift"), "");
-      await until("the sandbox reaches the outside again", async () => {
+      await until("the container can reach the external host again", async () => {
         const ping = ["exec", "box", "busybox", "ping", "-c", "1", "-W", "1", outsideAddresses.ipv4];
         return (await daemon.weft(...ping)).status === 0;
       });

@@ -24,23 +24,23 @@ import {
 const clientCount = 4;
 const kills = Number(process.env.WEFT_CRASH_KILLS ?? "60");
 const seed = Number(process.env.WEFT_CRASH_SEED ?? "1");
-/** The largest number of operations of a client before the daemon is killed. */
+/** Upper bound on the operations that each client completes before the kill timer starts. */
 const mostBefore = 3;
-/** The longest time between the start of requests and the kill, in ms. Sometimes it is much longer. */
+/** Maximum delay before the kill. One round in five uses `lateMs` instead. */
 const soonMs = 60;
 const lateMs = 600;
-/** The longest time before a start is killed, in ms. */
+/** Maximum delay before killing a daemon that is starting up. */
 const startMs = 600;
 
-/** The described state of a command. It must not change while no client changes it. */
+/** The last reported state of a running container. Only a client operation may change it. */
 interface Told {
   readonly pid: number;
   readonly startTicks: number | undefined;
-  /** Undefined after a connection to another network, because the ports may then be published through that one. */
+  /** Undefined after a connect or disconnect, which may move the ports to another network. */
   readonly Ports: Container["Ports"] | undefined;
 }
 
-/** A client: its confirmed state, and the operation that was not answered. */
+/** A simulated client. Tracks its acknowledged state and the operation in flight. */
 class Client {
   readonly #number: number;
   state: ClientState = { networks: [], boxes: {} };
@@ -52,12 +52,12 @@ class Client {
     this.#number = number;
   }
 
-  /** Returns true for names of this client's networks and sandboxes. */
+  /** Returns true if the named network or container belongs to this client. */
   owns(name: string): boolean {
     return name.startsWith(`client${this.#number}-`);
   }
 
-  /** Runs this many operations, one after the other. Stops early if the daemon goes away. */
+  /** Runs `count` random operations in sequence, stopping early if the daemon dies. */
   async work({ client }: TestDaemon, count: number, random: () => number): Promise<void> {
     for (let i = 0; i < count; i++) {
       const operation = chosen(this.#number, this.state, random);
@@ -85,7 +85,7 @@ class Client {
     this.answered++;
   }
 
-  /** Forgets the state of a sandbox that an operation may have changed. */
+  /** Discards any recorded container state that `operation` may have changed. */
   forget(operation: Operation | undefined): void {
     if (operation === undefined || !("box" in operation)) return;
     const told = this.told.get(operation.box);
@@ -93,13 +93,13 @@ class Client {
     else if (told !== undefined) this.told.set(operation.box, { ...told, Ports: undefined });
   }
 
-  /** Records the described state of a running command. */
+  /** Records the reported state of a running container. */
   note({ Name, State, Ports }: Container): void {
     this.told.set(Name, { pid: State.Pid, startTicks: startTicksOf(State.Pid), Ports });
   }
 }
 
-/** The state that a client finds of its own networks and sandboxes. */
+/** Returns the client's networks and containers as the daemon currently reports them. */
 async function found(daemon: TestDaemon, client: Client, { sandboxes }: Account): Promise<ClientState> {
   const networks = await daemon.client.networks();
   const own = sandboxes.filter(({ Name }) => client.owns(Name));
@@ -115,7 +115,11 @@ async function found(daemon: TestDaemon, client: Client, { sandboxes }: Account)
 function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Container): Box {
   const networks = (Config.Networks ?? []).map(({ Network }) => Network).sort();
   const isOpen = SandboxKey !== "";
-  assert.equal(isOpen, Config.Command === undefined || State.Running, `${Name} is open while it runs`);
+  assert.equal(
+    isOpen,
+    Config.Command === undefined || State.Running,
+    `${Name} has a namespace only while running`,
+  );
   if (isOpen) assert.deepEqual(Object.keys(Networks).sort(), networks, `the networks of ${Name}`);
   const ports = Config.Ports ?? [];
   if (isOpen)
@@ -125,7 +129,7 @@ function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Container):
   return { status: Config.Command === undefined ? "open" : (Status as Box["status"]), networks, ports };
 }
 
-/** Returns the published ports of an open sandbox. There are none on internal networks. */
+/** Returns the ports that should be published: none if all the container's networks are internal. */
 function publishedPorts(asked: readonly string[], networks: readonly string[]): readonly string[] {
   if (networks.every(isInternal)) return [];
   return asked
@@ -134,7 +138,7 @@ function publishedPorts(asked: readonly string[], networks: readonly string[]): 
     .sort();
 }
 
-/** Lets clients work, and kills the daemon soon after. Sometimes also kills its next start. */
+/** Kills the daemon while the clients are busy, and sometimes again during its next startup. */
 async function workAndKill(daemon: TestDaemon, clients: readonly Client[], round: number): Promise<void> {
   const random = seededFraction(seed * 10_007 + round);
   const randoms = clients.map(() => seededFraction(random() * 2 ** 32));
@@ -153,7 +157,7 @@ async function workAndKill(daemon: TestDaemon, clients: readonly Client[], round
   }
 }
 
-/** Checks that everything is as the clients know it. Operations without an answer may have happened or not. */
+/** Asserts that all acknowledged state survived. In-flight operations may or may not have applied. */
 async function assertKept(daemon: TestDaemon, clients: readonly Client[]): Promise<void> {
   const account = await accountOf(daemon);
   for (const client of clients) {
@@ -174,7 +178,7 @@ async function assertKept(daemon: TestDaemon, clients: readonly Client[]): Promi
       if (client.owns(sandbox.Name) && sandbox.State.Running) client.note(sandbox);
 }
 
-/** Checks that untouched commands are still the same processes with the same ports. */
+/** Asserts that containers that no operation touched still have the same process and ports. */
 function assertUntouched(client: Client, { sandboxes }: Account): void {
   client.forget(client.pending);
   for (const [name, told] of client.told) {
@@ -183,12 +187,12 @@ function assertUntouched(client: Client, { sandboxes }: Account): void {
     assert.deepEqual(
       { pid: sandbox?.State.Pid, startTicks: startTicksOf(told.pid), Ports },
       told,
-      `${name} still runs`,
+      `${name} is still running`,
     );
   }
 }
 
-/** A command that was being started or stopped at the kill may end at any moment, so it is stopped. */
+/** Stops any container that was starting or stopping at the crash, since it could exit at any time. */
 async function settle({ client: door }: TestDaemon, client: Client): Promise<void> {
   const touched = commandTouchedBy(client.pending);
   client.pending = undefined;
@@ -207,8 +211,8 @@ async function assertStoreHolds({ root }: TestDaemon): Promise<void> {
   assert.deepEqual(onTheirWayOut, []);
 }
 
-suite("a daemon that is killed while clients work", () => {
-  test(`keeps every confirmed state through ${kills} kills (WEFT_CRASH_SEED=${seed})`, () =>
+suite("daemon crashes under load", () => {
+  test(`keeps all acknowledged state across ${kills} kills (WEFT_CRASH_SEED=${seed})`, () =>
     withDaemon(async (daemon) => {
       const clients = Array.from({ length: clientCount }, (_, i) => new Client(i));
       for (let round = 1; round <= kills; round++) {
@@ -221,7 +225,7 @@ suite("a daemon that is killed while clients work", () => {
         }
       }
       const answered = clients.reduce((sum, client) => sum + client.answered, 0);
-      assert.ok(answered > kills, `only ${answered} operations were answered`);
+      assert.ok(answered > kills, `only ${answered} operations completed`);
       await daemon.kill("SIGTERM");
       await assertStoreHolds(daemon);
     }));

@@ -6,7 +6,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 const option = "com.docker.network.bridge.parent";
 
-/** A link that becomes a port of the network's bridge. Its other end, outside, always has the same address. */
+/** Creates the parent interface: a veth whose external peer has fixed MAC and IP addresses. */
 function addWire({ netns, outside }: TestDaemon): void {
   const far = ["name", "eth0", "address", "02:00:00:00:57:50", "netns", outside.path];
   netns.exec("ip", "link", "add", "eth2", "type", "veth", "peer", ...far);
@@ -21,15 +21,15 @@ const create = [
 ];
 
 function masterOf({ netns }: TestDaemon): string | undefined {
-  const [link] = JSON.parse(netns.exec("ip", "-json", "link", "show", "eth2")) as { master?: string }[]; // ip's format
+  const [link] = JSON.parse(netns.exec("ip", "-json", "link", "show", "eth2")) as { master?: string }[]; // ip -json
   return link?.master;
 }
 
 const reaches = async (daemon: TestDaemon) =>
   (await daemon.weft("exec", "c1", "busybox", "ping", "-c", "1", "-W", "5", "192.168.57.50")).status === 0;
 
-suite("a bridge network with a parent", () => {
-  test("is planned, created, described, kept through restarts, repaired and removed", () =>
+suite("bridge network with a parent interface", () => {
+  test("attaches the parent, keeps it across restarts, repairs drift, and releases it on removal", () =>
     withDaemon(async (daemon) => {
       addWire(daemon);
       const plan = await daemon.ok("plan", ...create);
@@ -41,7 +41,7 @@ suite("a bridge network with a parent", () => {
       const [shown] = JSON.parse(await daemon.ok("network", "inspect", "-v", "lan")) as Record<
         string,
         unknown
-      >[]; // the client's format
+      >[]; // CLI JSON output
       assert.deepEqual(shown?.Parent, { Interface: "eth2", Origin: "adopted", MTU: 1500 });
       assert.equal(shown?.Interface, "brnet");
       await daemon.ok(..."run -d --name c1 --network lan --rootfs / busybox sleep 1000".split(" "));
@@ -55,12 +55,12 @@ suite("a bridge network with a parent", () => {
       }
 
       daemon.netns.exec("ip", "link", "set", "eth2", "nomaster");
-      await until("the link is a port again", () => masterOf(daemon) === "brnet");
+      await until("the parent is reattached to the bridge", () => masterOf(daemon) === "brnet");
       daemon.netns.exec("ip", "link", "delete", "eth2");
       addWire(daemon);
-      await until("the restored link is a port again", () => masterOf(daemon) === "brnet");
+      await until("the recreated parent is attached to the bridge", () => masterOf(daemon) === "brnet");
       await until("everything is repaired", async () => (await daemon.client.drift()).length === 0);
-      await until("the other machine can be reached again", () => reaches(daemon));
+      await until("the external host is reachable again", () => reaches(daemon));
 
       await daemon.ok("rm", "-f", "c1");
       await daemon.ok("network", "rm", "lan");
@@ -70,10 +70,11 @@ suite("a bridge network with a parent", () => {
       daemon.netns.exec("ip", "link", "delete", "eth2");
     }));
 
-  test("is removed by a purge, even if a kill interrupted its creation", () =>
+  test("stays consistent if the daemon is killed during creation, and releases the parent on purge", () =>
     withDaemon(async (daemon) => {
       addWire(daemon);
-      // Kills the daemon at any moment of the creation. Either both the record and the port exist, or neither.
+      // Kill the daemon at various points during creation. The network record and the bridge port must either
+      // both exist or both be absent.
       for (const afterMs of [0, 5, 10, 20, 40]) {
         const making = daemon.weft(...create);
         await new Promise((resolve) => setTimeout(resolve, afterMs));

@@ -1,28 +1,27 @@
 import type { WeftClient } from "../../../src/api/client/index.ts";
 
-/** The network that exists on every host, which all clients use. */
+/** The default network, shared by all clients. */
 const sharedNetwork = "bridge";
 
-/** The state of a sandbox. A sandbox without a command is always open. */
+/** A container's status. A bare sandbox has no process and is always "open". */
 export type BoxStatus = "created" | "running" | "exited" | "open";
 
-/** A client's knowledge of one of its sandboxes. */
+/** A client's model of one of its containers. */
 export interface Box {
   readonly status: BoxStatus;
-  /** Names, sorted. */
+  /** Sorted network names. */
   readonly networks: readonly string[];
-  /** In the format of `-p`. */
+  /** Port specs, as passed to `-p`. */
   readonly ports: readonly string[];
 }
 
-/** A client's networks and sandboxes. Their names are unique among all clients. */
+/** A client's networks and containers. Names are unique across clients. */
 export interface ClientState {
-  /** Sorted. */
+  /** Sorted network names. */
   readonly networks: readonly string[];
   readonly boxes: Readonly<Record<string, Box>>;
 }
 
-/** An operation of a client. */
 export type Operation =
   | { readonly do: "create network" | "remove network"; readonly network: string }
   | {
@@ -37,30 +36,29 @@ export type Operation =
     }
   | { readonly do: "connect" | "disconnect"; readonly box: string; readonly network: string };
 
-/** Returns a number from 0 up to, but not including, 1. */
+/** Returns a number in [0, 1). */
 type RandomNumber = () => number;
 
 const networksEach = 2;
 const boxKinds = ["sleep", "web", "bare"] as const;
 
-/** The commands of sandboxes, by the last part of their names. */
+/** Container commands, keyed by container name suffix. */
 const commands: Readonly<Record<string, readonly string[]>> = {
   sleep: ["busybox", "sleep", "100000"],
   web: ["busybox", "httpd", "-f", "-p", "80", "-h", "/etc"],
 };
 
-/** The port that a web server's sandbox publishes. */
 const webPort = 80;
 
 const kindOf = (box: string): string => box.slice(box.lastIndexOf("-") + 1);
 const sorted = (words: Iterable<string>): readonly string[] => [...words].sort();
 
-/** Returns true if a network is internal, so that nothing outside can reach it or its published ports. */
+/** Returns true if the workload creates this network as internal, i.e. unreachable from outside. */
 export function isInternal(network: string): boolean {
   return network.startsWith("client1-");
 }
 
-/** Chooses an operation that a client can do in its state. */
+/** Picks a random operation that is valid in the client's current state. */
 export function chosen(client: number, state: ClientState, random: RandomNumber): Operation {
   const choices = [...networkChoices(client, state), ...boxChoices(client, state, random)];
   const choice = choices[Math.floor(random() * choices.length)];
@@ -89,7 +87,7 @@ function boxChoices(client: number, state: ClientState, random: RandomNumber): r
   });
 }
 
-/** The ports of a sandbox: none, a random port of the host, or a fixed one. */
+/** Picks the ports to publish: none, an ephemeral host port, or a fixed host port. */
 function publishing(hostPort: number, random: RandomNumber): readonly string[] {
   const choices = [[], [String(webPort)], [`${hostPort}:${webPort}`, `${hostPort}:53/udp`]];
   return choices[Math.floor(random() * choices.length)] ?? [];
@@ -104,7 +102,7 @@ function making(
   const some = networks.filter(() => random() < 0.5);
   const part = { box, networks: sorted(some.length === 0 ? [sharedNetwork] : some), ports };
   if (kindOf(box) === "bare") return [{ do: "open", ...part }];
-  // Running sandboxes count twice, because they are more interesting.
+  // Weight "run" double, since running containers exercise more code.
   return [
     { do: "run", ...part },
     { do: "run", ...part },
@@ -129,7 +127,7 @@ function connecting(box: string, { networks }: Box, all: readonly string[]): rea
   });
 }
 
-/** Sends the request of an operation. */
+/** Performs the operation through the API. */
 export async function carryOut(client: WeftClient, operation: Operation): Promise<void> {
   switch (operation.do) {
     case "create network":
@@ -177,7 +175,7 @@ function requestOf({ box, networks, ports }: Extract<Operation, { readonly ports
   };
 }
 
-/** Returns a client's state after a confirmed operation. */
+/** Returns the client's state after `operation` succeeds. */
 export function after(state: ClientState, operation: Operation): ClientState {
   switch (operation.do) {
     case "create network":
@@ -233,8 +231,8 @@ function without(state: ClientState, name: string): ClientState {
 }
 
 /**
- * Returns the possible states after an operation without an answer: nothing or everything has happened. Also, a command
- * may have ended without the removal of its sandbox, or be recorded as ended because it never started.
+ * Returns the states allowed after an unacknowledged operation, which applies either fully or not at all. The
+ * container may also be left exited, if it was stopped but not removed or never started.
  */
 export function outcomes(state: ClientState, operation: Operation | undefined): readonly ClientState[] {
   if (operation === undefined) return [state];
@@ -256,7 +254,7 @@ export function outcomes(state: ClientState, operation: Operation | undefined): 
   }
 }
 
-/** Returns the sandbox whose command an operation starts or ends, or undefined if it does neither. */
+/** Returns the name of the container that the operation may start or stop, if any. */
 export function commandTouchedBy(operation: Operation | undefined): string | undefined {
   if (operation === undefined || !("box" in operation)) return undefined;
   return operation.do === "connect" || operation.do === "disconnect" ? undefined : operation.box;

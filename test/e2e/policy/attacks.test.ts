@@ -7,7 +7,7 @@ import { attackPolicies } from "./policy-attacks.ts";
 
 needsKernel("nftables bridge", "br_netfilter");
 
-test("no frame leaves or enters a closed container on a bridge network", () =>
+test("crafted frames cannot bypass ingress or egress policies on a bridge network", () =>
   withHost(async (host) => {
     await joinToHost(host);
     const site = { host, network: await host.controller.createNetwork("bridge", "net", { ipv6: true }) };

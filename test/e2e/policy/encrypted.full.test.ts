@@ -5,5 +5,5 @@ import { attackOverlay } from "./overlay-attacks.ts";
 
 needsKernel("vxlan", "nftables bridge", "br_netfilter", "ESP");
 
-test("no frame leaves or enters a closed container on an encrypted network", () =>
+test("crafted frames cannot bypass ingress or egress policies on an encrypted overlay", () =>
   attackOverlay({ [overlayOption.encrypted]: "" }));

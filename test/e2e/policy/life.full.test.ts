@@ -1,4 +1,4 @@
-// What policies do while things change, on a real kernel.
+// Tests policy enforcement on a real kernel while containers, policies and the daemon change.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -46,7 +46,7 @@ async function sceneOn(host: TestHost, ipv6 = true) {
   };
 }
 
-test("a container is closed until its labels are known, also while no daemon runs and after a repair", () =>
+test("isolates a container until its labels are known, and enforces policies across restarts and repairs", () =>
   withHost(async (host) => {
     const { create, set } = await sceneOn(host);
     await set(db);
@@ -88,7 +88,7 @@ test("a container is closed until its labels are known, also while no daemon run
     assert.doesNotMatch(host.netns.exec("nft", "list", "tables"), /policy/);
   }));
 
-test("an open connection outlasts the first policy, hangs while it is denied, and then goes on", () =>
+test("an open connection survives the first policy, stalls while denied, and resumes when allowed", () =>
   withHost(async (host) => {
     const { create, set } = await sceneOn(host);
     host.netns.exec(
@@ -109,7 +109,7 @@ test("an open connection outlasts the first policy, hangs while it is denied, an
     const next = async () => String(await once(client, "data", { signal: AbortSignal.timeout(30_000) }));
     serverEnd.write("hello");
     await next();
-    // The server speaks first, and is closed for egress.
+    // The server sends first, even though its policy denies all egress.
     await set(db);
     serverEnd.write("one");
     assert.equal(await next(), "one");
@@ -119,15 +119,15 @@ test("an open connection outlasts the first policy, hangs while it is denied, an
       host.controller.policies
         .refusals()
         .refused.some((one) => one.of === "connection" && one.client === api.ipv4 && one.port === 5432);
-    await until("the kernel has refused the packet", isRefused);
-    // Without its entry, conntrack would take the server's next packet for that of a client.
+    await until("the kernel has dropped the packet", isRefused);
+    // Once the entry is flushed, conntrack could mistake the server's next packet for a client's.
     await set({ name: "db", network: "net", select: db.select, ingress: [] });
     const wire = RawLink.open(api.sandbox.key, "eth0");
     host.netns.exec("conntrack", "-F");
     const sent = async () =>
       Number(await runProgram(server.sandbox.key, "awk", ["/eth0/ { print $11 }", "/proc/net/dev"]));
     const before = await sent();
-    await until("the server has sent again", async () => (await sent()) > before + 1);
+    await until("the server has retransmitted", async () => (await sent()) > before + 1);
     assert.ok(!wire.heard().some((one) => one.includes("two")));
     await wire.close();
     clientEnd.write("the client speaks");
@@ -136,7 +136,7 @@ test("an open connection outlasts the first policy, hangs while it is denied, an
     serverEnd.end();
   }));
 
-test("a published port takes only the allowed clients, also where weft's proxy leads them", () =>
+test("a published port accepts only allowed clients, even through the userland proxy", () =>
   withHost(async (host) => {
     const { create, set } = await sceneOn(host, false);
     const server = await create("db", { ports: ["8080:7777", "8080:7777/udp"] });
@@ -145,7 +145,7 @@ test("a published port takes only the allowed clients, also where weft's proxy l
       (["tcp", "udp"] as const).map((protocol) => [hostAddresses[family], protocol, 8080] as const),
     );
     await set(db);
-    // Conntrack calls a datagram with bytes after its end invalid, but a socket takes it.
+    // Conntrack marks a UDP datagram with trailing bytes as invalid, but a socket still accepts it.
     const wire = RawLink.open(host.outside.path, "wire0");
     for (const family of families) {
       const route = { source: outsideAddresses[family], target: hostAddresses[family] };
@@ -176,7 +176,7 @@ test("a published port takes only the allowed clients, also where weft's proxy l
     for (const way of ways) await outside.reach(...way);
   }));
 
-test("an address opens for the container that has looked up an allowed name, and closes with the rule", () =>
+test("a DNS rule allows an address only for the container that resolved it, until the rule is removed", () =>
   withHost(
     async (host) => {
       const { create, set } = await sceneOn(host);
@@ -233,7 +233,7 @@ test("an address opens for the container that has looked up an allowed name, and
     { prepare: async (host) => setHostResolvConf(host, `nameserver ${outsideAddresses.ipv4}\n`) },
   ));
 
-test("a flood of refused packets is counted, and hides no other container's", () =>
+test("counts a flood of denied packets without losing another container's denials", () =>
   withHost(async (host) => {
     const { create, set } = await sceneOn(host);
     await set(db);
@@ -257,7 +257,7 @@ test("a flood of refused packets is counted, and hides no other container's", ()
     );
   }));
 
-test("a gateway may use the further addresses that its label names, and no others", () =>
+test("a gateway container can use only the extra source addresses listed in its label", () =>
   withHost(async (host) => {
     const { create, set } = await sceneOn(host);
     await set({ ...db, ingress: [{ from: [{ cidr: "192.168.7.0/24" }, { cidr: "192.168.8.0/24" }] }] });
@@ -278,7 +278,7 @@ test("a gateway may use the further addresses that its label names, and no other
     }
   }));
 
-test("a gateway cannot write into the connections of another network", () =>
+test("a gateway container cannot inject packets into another network's connections", () =>
   withHost(async (host) => {
     const { create, set, network } = await sceneOn(host);
     const other = await host.controller.createNetwork("bridge", "other");
@@ -299,7 +299,7 @@ test("a gateway cannot write into the connections of another network", () =>
     const direct = { from: own.mac, to: linkOf(server.sandbox.key, "eth0").mac };
     await withEars([server.sandbox.key], async (hear) => {
       own.send(frame(direct, datagram("first")));
-      await until("the server has answered", () => own.heard().some((one) => one.includes(client.ipv4)));
+      await until("the server has replied", () => own.heard().some((one) => one.includes(client.ipv4)));
       forger.send(
         frame(
           { from: forger.mac, to: linkOf(host.netns.path, bridgeNameOf(network)).mac },

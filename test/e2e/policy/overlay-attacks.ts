@@ -4,12 +4,12 @@ import type { NetworkOptions } from "../../../src/index.ts";
 import { gatewaysOf, neighbourAddresses, underlayOf, withOverlay } from "../overlay-scene.ts";
 import { attackPolicies } from "./policy-attacks.ts";
 
-/** Tries the attacks from one host of an overlay. Their victims are on another host, or with `isLocal` on the same one. */
+/** Runs the policy attacks on an overlay. The victims are on another host unless `isLocal` is set. */
 export function attackOverlay(options: NetworkOptions["options"], isLocal = false): Promise<void> {
   return withOverlay(
     "ipv4",
     async ({ hosts: [one, two], neighbour }) => {
-      // Each host of this scene gives out addresses by itself, so the second one has to skip those of the first.
+      // Each test host allocates addresses independently, so make the second skip those the first will use.
       const placeholders = await Promise.all(
         [1, 2, 3].map((number) => two.network.createEndpoint(`placeholder${number}`)),
       );

@@ -4,6 +4,8 @@ import { attackOverlay } from "./overlay-attacks.ts";
 
 needsKernel("vxlan", "nftables bridge", "br_netfilter");
 
-test("no frame leaves or enters a closed container through an overlay's tunnel", () => attackOverlay({}));
+test("crafted frames cannot bypass policies between overlay containers on different hosts", () =>
+  attackOverlay({}));
 
-test("no frame leaves or enters a closed container on an overlay's bridge", () => attackOverlay({}, true));
+test("crafted frames cannot bypass policies between overlay containers on the same host", () =>
+  attackOverlay({}, true));

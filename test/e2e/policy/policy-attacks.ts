@@ -1,4 +1,5 @@
-// The ways out of a closed container and into one. The attackers write any frame, and the receivers hear every frame.
+// Attempts to bypass ingress and egress policies. Attackers send arbitrary frames, and receivers capture
+// everything.
 
 import assert from "node:assert/strict";
 import type { ContainerLabels } from "../../../src/cnm/index.ts";
@@ -29,7 +30,7 @@ import { addressesOf, type PlainAddresses } from "../sandbox-addresses.ts";
 import type { TestHost } from "../test-host.ts";
 import { until } from "../until.ts";
 
-/** A network `net`, as one host has it. */
+/** A host and its instance of the network `net`. */
 export interface Site {
   readonly host: TestHost;
   readonly network: Network;
@@ -41,9 +42,9 @@ export interface AttackScene {
   readonly far: Site;
   /** The addresses of the bridge at `near`. */
   readonly gateways: PlainAddresses;
-  /** A machine outside, and its link. */
+  /** An external host and its interface. */
   readonly outside: { readonly netns: string; readonly link: string; readonly addresses: PlainAddresses };
-  /** Tells the hosts of each other's containers. */
+  /** Publishes each host's endpoints to the other. */
   readonly announce: () => Promise<void>;
 }
 
@@ -54,7 +55,7 @@ interface Party {
   readonly addresses: PlainAddresses;
 }
 
-/** The attackers may use `bell`, so that a test knows when their earlier frames have passed. Only the friend may use `secret`. */
+/** Attackers may send to `bell`, which marks the end of a batch. Only `friend` may send to `secret`. */
 const ports = { bell: 9999, secret: 7777 } as const;
 const bell = `${ports.bell}/udp`;
 const policies: readonly Policy[] = [
@@ -100,7 +101,7 @@ export async function attackPolicies(scene: AttackScene): Promise<void> {
       const label = `bell ${bells++}`;
       for (const family of families)
         send(from, to, family, udp(ports.bell, ports.bell, labelled(`${label} ${family}`)));
-      await until("the bell has rung", () => {
+      await until("the end marker has arrived", () => {
         for (const one of labelsIn([...listeners, to.link].flatMap((link) => link.heard()))) heard.add(one);
         return families.every((family) => heard.has(`${label} ${family}`));
       });
@@ -117,8 +118,9 @@ export async function attackPolicies(scene: AttackScene): Promise<void> {
     };
     const others = links.filter((link) => link !== prisoner.link);
 
-    assert.ok((await attack(burglar, vault, [])).length > 100, "without a policy, the attacks arrive");
-    // The host still has some of them for neighbours that do not exist. Its ICMP errors would quote them 3 s later, amid the next round.
+    assert.ok((await attack(burglar, vault, [])).length > 100, "the attacks succeed without a policy");
+    // Drop packets still queued for nonexistent neighbors. Otherwise ICMP errors would quote them 3 s later,
+    // during the next round.
     near.host.netns.exec("ip", "neigh", "flush", "nud", "incomplete");
     for (const { host, network } of new Set([near, far]))
       await host.controller.policies.set({ scope: network.info().scope, policies });
@@ -126,7 +128,8 @@ export async function attackPolicies(scene: AttackScene): Promise<void> {
     assert.deepEqual(await attack(prisoner, open, others), []);
     assert.deepEqual(await attack(burglar, vault, []), []);
 
-    // The friend still has its ways. Nobody can add to them by an ICMP error, or take them by a neighbour's address.
+    // Allowed traffic must still flow. An attacker can neither inject ICMP errors into it nor hijack it by
+    // ARP or NDP spoofing.
     for (const frames of thefts(burglar, [friend, vault])) burglar.link.send(frames);
     burglar.link.heard();
     const wanted: string[] = [];
@@ -187,7 +190,10 @@ function send(from: Party, to: Party, family: FamilyName, message: Message): voi
   );
 }
 
-/** Yields the attacks in batches that fit the kernel's queues. `decoy` is another container, whose address a frame may have. */
+/**
+ * Yields attack frames in batches that fit the kernel's queues. `decoy` is a third container whose addresses
+ * some of the frames use.
+ */
 function* attacksOf(
   { gateways, outside, near }: AttackScene,
   from: Party,
@@ -254,7 +260,7 @@ function* attacksOf(
           ];
           return packets.map((one) => frame(hop, one));
         });
-  // A frame that is allowed for one container must not reach another one.
+  // A packet that is allowed to one container must not reach another via that container's MAC.
   yield families.map((family) =>
     frame(
       { from: own, to: decoy.link.mac },
@@ -273,7 +279,7 @@ function* attacksOf(
   ];
 }
 
-/** Returns frames by which a container claims to be another one, or to be a router. */
+/** Returns frames that impersonate the victims or a router. */
 function thefts({ link: { mac }, addresses }: Party, victims: readonly Party[]): readonly Buffer[] {
   const toAll = (source: string, message: Message) =>
     frame(
@@ -284,7 +290,7 @@ function thefts({ link: { mac }, addresses }: Party, victims: readonly Party[]):
     arp({ from: mac, to: broadcastMac }, { operation: "reply", sender: ipv4, target: ipv4 }),
     ...[ipv6, addresses.ipv6, "fe80::9"].map((source) => toAll(source, neighbourAdvertisement(ipv6, mac))),
     toAll("fe80::9", routerAdvertisement({ lifetimeSeconds: 600 })),
-    // No rule sees a frame to this address, but a bridge learns its source.
+    // Frames to this reserved MAC bypass nftables, but the bridge still learns their source.
     frame(
       { from: link.mac, to: macFromBytes(Buffer.from("0180c200000e", "hex")) },
       packet({ source: ipv4, target: ipv4 }, udp(1, 1, "")),
@@ -292,7 +298,7 @@ function thefts({ link: { mac }, addresses }: Party, victims: readonly Party[]):
   ]);
 }
 
-/** No policy judges neighbour discovery, so it must not carry data. */
+/** Neighbor discovery is exempt from policies, so it must not be able to smuggle data. */
 function advertisement(label: string, route: Route, { addresses, link }: Party): Buffer {
   const message = neighbourAdvertisement(addresses.ipv6, link.mac);
   return packet(
@@ -301,12 +307,12 @@ function advertisement(label: string, route: Route, { addresses, link }: Party):
   );
 }
 
-/** A message of a protocol for experiments (RFC 3692). */
+/** A message with an experimental IP protocol number (RFC 3692). */
 function other(label: string): Message {
   return { kind: "other", protocol: 253, bytes: Buffer.from(labelled(label)) };
 }
 
-/** The first packet of an SCTP association (RFC 9260 §3.3.2), with the label in an unknown parameter. */
+/** An SCTP INIT packet (RFC 9260 §3.3.2) that carries the label in an unknown parameter. */
 function sctpInit(port: number, label: string): Message {
   const text = Buffer.from(labelled(label).padEnd(4 * Math.ceil((label.length + 4) / 4)));
   const bytes = Buffer.concat([Buffer.alloc(36), text]);

@@ -20,15 +20,15 @@ import { hostPort, publish } from "./mesh-scene.ts";
 import { withTaskServers } from "./task-servers.ts";
 import { webOn } from "./vip-scene.ts";
 
-/** Tests ports at chosen addresses. The service's only task is on the third of three hosts. */
+/** Tests service ports bound to specific host addresses. The only task runs on host 3 of 3. */
 export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[]): Promise<void> {
   const assertOpen = async (from: Place, address: string, client = /^task /) => {
-    // The proxy has no SCTP.
+    // The userland proxy does not support SCTP.
     for (const protocol of protocols.filter((one) => one !== "sctp" || address !== "::1"))
       assert.match(await ask(from, { protocol, address, port: hostPort }), client);
   };
   const assertRefused = async (from: Place, ...addresses: readonly string[]) => {
-    // Hosts send only a few ICMP errors in a second, so UDP may meet silence.
+    // ICMP errors are rate-limited, so UDP may time out instead of being refused.
     for (const address of addresses)
       for (const protocol of protocols)
         await assert.rejects(ask(from, { protocol, address, port: hostPort, patienceMs: 300 }), address);
@@ -43,7 +43,7 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
       await publish(scene, protocols);
 
       await t.test(
-        "a port moves from all addresses to one of each family, and keeps the client's address",
+        "rebinds a port from all addresses to one per family, preserving the client address",
         async () => {
           await bind(first.ipv4, first.ipv6);
           for (const family of families)
@@ -52,7 +52,7 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
           await assertRefused(host.netns, "127.0.0.1", "::1", gatewaysOf(1).ipv4, gatewaysOf(1).ipv6);
         },
       );
-      await t.test("a port at loopback addresses is only for each host itself", async () => {
+      await t.test("a port bound to loopback is reachable only from the host itself", async () => {
         await bind("127.0.0.1", "::1");
         for (const one of hosts)
           for (const address of ["127.0.0.1", "::1"]) await assertOpen(one.host.netns, address);
@@ -68,7 +68,7 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
         }
       });
       await t.test(
-        "a port on an interface follows its addresses, and UDP flows follow the port",
+        "a port bound to an interface tracks its addresses, and existing UDP flows follow the change",
         async () => {
           const added = "192.168.57.101";
           await bind(uplink);
@@ -86,11 +86,11 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
             await bind(uplink);
             await until("the flow reaches the task", answers);
             await bind(first.ipv4);
-            await until("the flow has ended", async () => !(await answers()));
+            await until("the flow no longer reaches the task", async () => !(await answers()));
           });
         },
       );
-      await t.test("a port in a subnet works after a restart, and nothing differs", async () => {
+      await t.test("a port bound to a subnet survives a restart without drift", async () => {
         await bind("192.168.57.0/24");
         await host.controller.close().then(() => host.open());
         await assertOpen(neighbour, first.ipv4);
@@ -113,7 +113,7 @@ async function bindPorts(
     assert.deepEqual(await host.controller.setServices([{ ...webOn(network), boundPorts }]), []);
 }
 
-/** Runs `work` while a namespace sends its packets for 127.0.0.1 to a gateway, as an attacker would. */
+/** Runs `work` while a namespace routes 127.0.0.1 via `gateway`, as an attacker would. */
 async function withLoopbackVia(netns: string, gateway: string, work: () => Promise<void>): Promise<void> {
   await runProgram(netns, "sysctl", ["-w", "net.ipv4.conf.all.route_localnet=1"]);
   await runProgram(netns, "ip", ["address", "delete", "127.0.0.1/8", "dev", "lo"]);

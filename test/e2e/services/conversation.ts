@@ -6,25 +6,25 @@ import type { PortProtocol } from "../../../src/ports/index.ts";
 import { IPPROTO_SCTP } from "../../kernel-needs.ts";
 import type { Place } from "../../place.ts";
 
-/** The port at which tasks answer. */
+/** The port that tasks listen on. */
 export const taskPort = 80;
 
-/** Whom a client calls, and how. */
+/** The destination and socket options of a client flow. */
 export interface Call {
   readonly address: string;
   readonly port?: number;
   readonly protocol?: PortProtocol;
-  /** The client's own address and port. Several calls may have the same. */
+  /** The source address and port to bind. Several flows may share them. */
   readonly from?: readonly [address: string, port: number];
   readonly patienceMs?: number;
-  /** The mark that the client's socket gives its packets. */
+  /** The fwmark to set on the client socket. */
   readonly mark?: number;
 }
 
-/** Of asm-generic/socket.h. */
+/** From asm-generic/socket.h. */
 const SO_MARK = 36;
 
-/** Opens a socket of the family of `address` that does not block. Node itself has no SCTP. */
+/** Opens a non-blocking socket for the family of `address`. Uses syscalls because Node has no SCTP. */
 export function openSocket(place: Place, address: string, protocol: PortProtocol): number {
   const family = address.includes(":") ? sys.AF_INET6 : sys.AF_INET;
   const type = (protocol === "udp" ? sys.SOCK_DGRAM : sys.SOCK_STREAM) | sys.SOCK_NONBLOCK;
@@ -33,10 +33,10 @@ export function openSocket(place: Place, address: string, protocol: PortProtocol
   return fd;
 }
 
-/** Sends a line on an open flow and returns the answer. Throws KernelError after a refusal or a reset. */
+/** Sends a line on an open flow and returns the reply. Throws KernelError if refused or reset. */
 export type Ask = () => Promise<string>;
 
-/** Runs `work` with one flow from a namespace, and closes the flow afterwards. */
+/** Opens a flow from a namespace, runs `work` with it, then closes it. */
 export async function converse<T>(place: Place, call: Call, work: (ask: Ask) => Promise<T>): Promise<T> {
   const { address, port = taskPort, protocol = "tcp", from, mark, patienceMs = 30_000 } = call;
   const what = `${protocol} from ${place.name} to ${address} port ${port}`;
@@ -61,17 +61,17 @@ export async function converse<T>(place: Place, call: Call, work: (ask: Ask) => 
   }
 }
 
-/** Asks once on a new flow, and returns the answer. */
+/** Sends one request on a new flow and returns the reply. */
 export function ask(place: Place, call: Call): Promise<string> {
   return converse(place, call, (once) => once());
 }
 
-/** Returns undefined while the handshake goes on. */
+/** Returns undefined while the handshake is in progress. */
 function sendLine(fd: number, protocol: PortProtocol): number | undefined {
   try {
     return sys.sendNow(fd, Buffer.from("\n"), 1);
   } catch (error) {
-    if (protocol === "sctp" && isKernelError(error, "EPIPE")) return undefined; // TCP says EAGAIN instead
+    if (protocol === "sctp" && isKernelError(error, "EPIPE")) return undefined; // TCP returns EAGAIN
     throw error;
   }
 }

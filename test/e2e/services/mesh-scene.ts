@@ -17,7 +17,7 @@ import { vips, webOn, weigh } from "./vip-scene.ts";
 
 export const hostPort = 9090;
 
-/** Tests a service whose only task is on the third of three hosts. */
+/** Tests the routing mesh with a service whose only task runs on host 3 of 3. */
 export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Promise<void> {
   const ways = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
   return withOverlay("ipv4", (scene) =>
@@ -35,7 +35,7 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
         for (const { host } of hosts) assert.deepEqual(await host.controller.drift(), []);
       };
 
-      await t.test("the VIP leads to another host", async () => {
+      await t.test("routes the VIP to a task on another host", async () => {
         const client = placeAt("client", one.sandbox.key);
         for (const { family, protocol } of ways)
           assert.equal(
@@ -43,24 +43,27 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
             `task ${sandboxOf(1)[family]}`,
           );
       });
-      await t.test("each host leads to the task, which sees the client's address", assertAnswers);
+      await t.test("every host routes to the task and preserves the client address", assertAnswers);
       for (const { family, protocol } of ways)
-        await t.test(`one source port of ${protocol} and ${family} works through two hosts`, () => {
-          const from = [neighbourAddresses[family], 20_000] as const;
-          const through = (entry: number) => ({
-            protocol,
-            from,
-            address: underlayOf(entry)[family],
-            port: hostPort,
-          });
-          return converse(neighbour, through(1), (first) =>
-            converse(neighbour, through(2), async (second) => {
-              for (const flow of [first, second, first, second])
-                assert.equal(await flow(), `task ${from[0]}`);
-            }),
-          );
-        });
-      await t.test("the task's own marks do not change where its packets go", async () => {
+        await t.test(
+          `one ${protocol}/${family} source port can connect through two hosts at the same time`,
+          () => {
+            const from = [neighbourAddresses[family], 20_000] as const;
+            const through = (entry: number) => ({
+              protocol,
+              from,
+              address: underlayOf(entry)[family],
+              port: hostPort,
+            });
+            return converse(neighbour, through(1), (first) =>
+              converse(neighbour, through(2), async (second) => {
+                for (const flow of [first, second, first, second])
+                  assert.equal(await flow(), `task ${from[0]}`);
+              }),
+            );
+          },
+        );
+      await t.test("fwmarks set by the task do not affect how its packets are routed", async () => {
         await serve(placeAt("neighbour", neighbour.path), neighbourAddresses);
         const task = placeAt("task", three.sandbox.key);
         for (const { family, protocol } of ways)
@@ -70,7 +73,7 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
               `neighbour ${underlayOf(3)[family]}`,
             );
       });
-      await t.test("the task's own rules may set and check the marks of answers", async () => {
+      await t.test("the task's own nftables rules can set and match marks on replies", async () => {
         const chain = (hook: string, rule: string) =>
           `chain ${hook} { type filter hook ${hook} priority 200; meta l4proto { tcp, udp, sctp } ${rule}; };`;
         const chains = [chain("output", "meta mark set 7"), chain("postrouting", "meta mark != 7 drop")];
@@ -78,12 +81,12 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
         await assertAnswers();
         await runProgram(three.sandbox.key, "nft", ["delete table inet own"]);
       });
-      await t.test("a deleted link of the task comes back with its table", async () => {
+      await t.test("repair restores the task's deleted interface and its nftables table", async () => {
         await runProgram(three.sandbox.key, "ip", ["link", "delete", "eth0"]);
         assert.deepEqual(await three.host.controller.repair(), []);
         await assertAnswers();
       });
-      await t.test("the port works after a restart", async () => {
+      await t.test("the published port survives a restart", async () => {
         for (const { host } of [one, three]) await host.controller.close().then(() => host.open());
         await assertAnswers();
       });

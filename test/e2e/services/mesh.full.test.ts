@@ -5,6 +5,7 @@ import { testMesh } from "./mesh-scene.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-test("a service answers TCP and UDP through all hosts", (t) => testMesh(t, ["tcp", "udp"]));
+test("a service is reachable over TCP and UDP through every host", (t) => testMesh(t, ["tcp", "udp"]));
 
-test("a port at chosen addresses answers there and nowhere else", (t) => testBoundPorts(t, ["tcp", "udp"]));
+test("a port bound to specific addresses is reachable only on those addresses", (t) =>
+  testBoundPorts(t, ["tcp", "udp"]));

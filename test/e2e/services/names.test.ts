@@ -16,7 +16,7 @@ import { overlayOn, vips, webOn } from "./vip-scene.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-test("another host cannot take the names of a service, neither by its endpoints' names nor by their ids", () =>
+test("a remote host cannot hijack a service's DNS names with colliding endpoint names or IDs", () =>
   withHost(
     async (host) => {
       const { controller } = host;
@@ -55,7 +55,7 @@ test("another host cannot take the names of a service, neither by its endpoints'
     { overlay: overlayFacts() },
   ));
 
-test("a task finds its own stack's service, and a starting task is a peer that gets no connection and hides no VIP", () =>
+test("an alias resolves to the task's own stack's VIP, and a starting task appears only under peers.*", () =>
   withHost(
     async (host) => {
       const { controller } = host;

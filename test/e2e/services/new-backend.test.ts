@@ -9,7 +9,7 @@ import { overlayOn, vips, webOn, weigh } from "./vip-scene.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-test("a task has its rules for answers before the host leads a connection of the mesh to it", (t) =>
+test("installs a task's return path rules before routing mesh connections to it", (t) =>
   withHost(
     async (host) => {
       const { controller } = host;
@@ -24,7 +24,7 @@ test("a task has its rules for answers before the host leads a connection of the
       const port = changes.findIndex(
         (change) => change.includes(serviceTableName) && change.includes("8080"),
       );
-      assert.ok(answers >= 0 && answers < port, `answers in change ${answers}, port in change ${port}`);
+      assert.ok(answers >= 0 && answers < port, `return path in change ${answers}, port in change ${port}`);
     },
     { overlay: overlayFacts() },
   ));

@@ -5,10 +5,10 @@ import type { Place } from "../../place.ts";
 import { converse } from "./conversation.ts";
 import { shares, vips, webOn, weigh, withVip } from "./vip-scene.ts";
 
-/** A table that was written again has other handles. */
+/** Lists the ruleset with handles, which change whenever a table is rewritten. */
 const rulesOf = ({ path }: Place) => runProgram(path, "nft", ["--handle", "--stateless", "list", "ruleset"]);
 
-test("a restart and a dry run change nothing of a service", () =>
+test("a restart and a dry run leave a service's rules and connections untouched", () =>
   withVip(async ({ host, network, client }) => {
     await weigh(host, "a", 1);
     const before = await rulesOf(client);
@@ -36,13 +36,13 @@ test("a restart and a dry run change nothing of a service", () =>
 const table = "ip weft-services";
 const replaced = (body: string) => `delete table ${table}\ntable ${table} {\n${body}\n}`;
 
-/** What root in a sandbox gives to nft. */
+/** nft scripts that root in a sandbox runs to corrupt the service table. */
 const attacks = {
   "deletes the table": `delete table ${table}`,
   "empties the maps": `flush map ${table} slots\nflush map ${table} services`,
-  "puts the table to sleep": `add table ${table} { flags dormant; }`,
+  "makes the table dormant": `add table ${table} { flags dormant; }`,
   "adds a slot": `add element ${table} slots { ${vips.ipv4} . 1 : 10.88.0.99 }`,
-  "gives the maps other types": replaced(`
+  "changes the map types": replaced(`
     map services { type ether_addr : mark; elements = { 02:00:00:00:00:01 : 1 }; }
     set slots { type ifname . inet_service; elements = { "x" . 1 }; }`),
   "uses ranges, wildcards and timeouts": replaced(`
@@ -58,7 +58,7 @@ const attacks = {
 } as const;
 
 for (const [attack, input] of Object.entries(attacks))
-  test(`root in a sandbox ${attack}: the other sandboxes follow, and weft mends the table`, () =>
+  test(`keeps updating other sandboxes and repairs the table when root in a sandbox ${attack}`, () =>
     withVip(
       async ({ host, a: attacker, client }) => {
         const repair = async () => assert.deepEqual(await host.controller.repair(), []);

@@ -5,8 +5,10 @@ import { testMesh } from "./mesh-scene.ts";
 
 needsKernel("vxlan", "nftables bridge", "SCTP");
 
-// This file often runs in the guest. Its older kernel treats the mesh's tables differently, so TCP and UDP run there too.
-test("a service answers SCTP, TCP and UDP through all hosts", (t) => testMesh(t, ["sctp", "tcp", "udp"]));
+// This file often runs in the VM, whose older kernel handles the mesh tables differently, so it covers TCP
+// and UDP too.
+test("a service is reachable over SCTP, TCP and UDP through every host", (t) =>
+  testMesh(t, ["sctp", "tcp", "udp"]));
 
-test("a port at chosen addresses answers there and nowhere else", (t) =>
+test("a port bound to specific addresses is reachable only on those addresses", (t) =>
   testBoundPorts(t, ["sctp", "tcp", "udp"]));

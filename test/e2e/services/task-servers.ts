@@ -8,10 +8,10 @@ import { bindUdp, closed } from "../../ports/netns-sockets.ts";
 import type { PlainAddresses } from "../sandbox-addresses.ts";
 import { openSocket, taskPort } from "./conversation.ts";
 
-/** Lets a place answer each message with its name, a space and the client's address. */
+/** Starts servers in a namespace that reply to each message with `<name> <client address>`. */
 export type Serve = (place: Place, addresses: PlainAddresses) => Promise<void>;
 
-/** Runs `work`, and closes the servers that it has started. The servers run in the test's own process, which is quick. */
+/** Runs `work`, then closes the servers it started. The servers run in-process for speed. */
 export async function withTaskServers(
   protocols: readonly PortProtocol[],
   work: (serve: Serve) => Promise<void>,
@@ -28,7 +28,7 @@ export async function withTaskServers(
     const fd = openSocket(place, address, protocol);
     if (address === "::") sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY, 1);
     sys.bind(fd, socketAddress(parseAddress(address), taskPort), address);
-    // Node takes a stream socket of SCTP for a socket of TCP.
+    // Node treats an SCTP stream socket as a TCP socket.
     return createServer((socket) => {
       connections.push(socket);
       socket.on("error", () => {}); // the client reports a reset
@@ -46,7 +46,7 @@ export async function withTaskServers(
   }
 }
 
-/** Returns the name of the task that gave an answer. */
+/** Extracts the task name from a reply. */
 export function taskOf(answer: string): string {
   return answer.replace(/ .*/, "");
 }

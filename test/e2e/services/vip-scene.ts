@@ -9,12 +9,12 @@ import { type TestHost, withHost } from "../test-host.ts";
 import { ask, type Call } from "./conversation.ts";
 import { taskOf, withTaskServers } from "./task-servers.ts";
 
-/** The VIPs of the service in both scenes. */
+/** The service's VIPs, shared by the VIP and mesh fixtures. */
 export const vips: PlainAddresses = { ipv4: "10.88.0.200", ipv6: "fd88::200" };
 
 const serviceId = "5".repeat(64) as Id; // 64 hexadecimal digits
 
-/** Returns the service web on a network. */
+/** Returns the definition of the `web` service on a network. */
 export function webOn({ id }: Pick<Network, "id">): VirtualService {
   const addresses = [vips.ipv4, vips.ipv6].map(parseAddress);
   return {
@@ -28,7 +28,7 @@ export function webOn({ id }: Pick<Network, "id">): VirtualService {
   };
 }
 
-/** Makes a sandbox a task of the service web, or changes its weight. */
+/** Adds a sandbox as a backend of the `web` service, or changes its weight. */
 export function weigh(
   { controller }: Pick<TestHost, "controller">,
   name: string,
@@ -39,7 +39,7 @@ export function weigh(
   return endpoint.setBackend({ service: serviceId, weight });
 }
 
-/** One host with the service web. The sandboxes a and b have servers, but are no tasks before {@link weigh}. */
+/** One host with the `web` service. `a` and `b` run servers, and become backends via {@link weigh}. */
 export interface VipScene {
   readonly host: TestHost;
   readonly network: Network;
@@ -48,7 +48,7 @@ export interface VipScene {
   readonly b: Place & PlainAddresses;
 }
 
-/** Runs `work` with a scene. Other events than the `tolerated` ones fail the test. */
+/** Runs `work` with the fixture. Any controller event not in `tolerated` fails the test. */
 export function withVip(
   work: (scene: VipScene) => Promise<void>,
   tolerated: readonly ControllerEvent["event"][] = [],
@@ -63,7 +63,7 @@ export function withVip(
         const { key } = await host.controller.createSandbox(name, { endpoints });
         return { ...placeAt(name, key), ipv4, ipv6 };
       };
-      // Two sandboxes are older than the service, and one is younger.
+      // Create two sandboxes before the service and one after it.
       const [a, b] = [await add("a", 11), await add("b", 12)];
       await host.controller.setServices([webOn(network)]);
       for (const task of [a, b]) await serve(task, task);
@@ -72,7 +72,7 @@ export function withVip(
   return withHost(play, { tolerated });
 }
 
-/** Opens `count` flows, and returns how many of them each task has answered. */
+/** Opens `count` flows and returns how many of them each task served. */
 export async function shares(
   client: Place,
   count: number,
@@ -86,7 +86,7 @@ export async function shares(
   return answered;
 }
 
-/** Creates the overlay network `net`, with the subnet of the VIP. The host needs the facts of a node. */
+/** Creates the overlay network `net` on the VIP's subnet. The host needs the `overlay` option. */
 export function overlayOn({ controller }: TestHost): Promise<Network> {
   return controller.createNetwork("overlay", "net", {
     options: { [overlayOption.vni]: "70000" },

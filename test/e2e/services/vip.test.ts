@@ -11,10 +11,10 @@ const calls = families.flatMap((family) =>
   (["tcp", "udp"] as const).map((protocol) => ({ family, protocol, address: vips[family] })),
 );
 
-test("a VIP spreads flows over its tasks", (t) =>
+test("a VIP load-balances flows across its tasks", (t) =>
   withVip(async ({ host, network, client, a }) => {
-    await t.test("without a task, it refuses", async () => {
-      // The sender of a datagram learns from its own call that a rule has refused it.
+    await t.test("rejects connections when the service has no tasks", async () => {
+      // For UDP, a local reject rule makes the send call itself fail with EPERM.
       for (const call of calls)
         await assert.rejects(ask(client, call), {
           errnoName: call.protocol === "tcp" ? "ECONNREFUSED" : "EPERM",
@@ -27,27 +27,27 @@ test("a VIP spreads flows over its tasks", (t) =>
       for (const family of families)
         await runProgram(client.path, "busybox", ["ping", "-c", "1", "-W", "30", vips[family]]);
     });
-    await t.test("weights decide the shares", async () => {
+    await t.test("distributes flows according to task weights", async () => {
       await weigh(host, "b", 3);
       for (const family of families) {
-        // 16 of 17 flows take the slots in turn, and one takes a random slot.
+        // Of every 17 flows, 16 are assigned round-robin and one goes to a random slot.
         const found = await shares(client, 17, { address: vips[family] });
         assert.ok(found.a === 4 || found.a === 5, JSON.stringify(found));
       }
     });
-    await t.test("no flow is lost in empty slots", async () => {
+    await t.test("drops no flows when the load balancing table has empty slots", async () => {
       await weigh(host, "a", 15);
       await weigh(host, "b", 16); // they fill 31 of 60 slots
       for (const family of families) {
         const { a = 0, b = 0 } = await shares(client, 128, { address: vips[family] });
-        assert.ok(a >= 30 && b >= 30, `${a} and ${b}`); // each has its turns
+        assert.ok(a >= 30 && b >= 30, `${a} and ${b}`); // both get a share
       }
     });
-    await t.test("by client, all flows of a client reach one task", async () => {
+    await t.test("client affinity sends all of a client's flows to one task", async () => {
       await host.controller.setServices([{ ...webOn(network), balance: "client" }]);
       assert.deepEqual(Object.values(await shares(client, 10)), [10]);
     });
-    await t.test("a sandbox has only the services of its own networks", async () => {
+    await t.test("a sandbox gets VIP rules only for the networks it is attached to", async () => {
       const other = await host.controller.createNetwork("bridge", "other");
       const stranger = await host.controller.createSandbox("stranger", { endpoints: [{ network: other }] });
       const hasVip = async () =>
@@ -63,7 +63,7 @@ test("a VIP spreads flows over its tasks", (t) =>
     assert.deepEqual(await host.controller.drift(), []);
   }));
 
-test("a VIP works for the clients of a sandbox that is their gateway", () =>
+test("a VIP works for traffic forwarded through a gateway sandbox", () =>
   withVip(async ({ host, client: gateway }) => {
     const { controller } = host;
     const ipam = { subnets: [{ subnet: "10.89.0.0/24" }, { subnet: "fd89::/64" }] };
@@ -84,7 +84,7 @@ test("a VIP works for the clients of a sandbox that is their gateway", () =>
   }));
 
 for (const family of families)
-  test(`flows of ${family} stay with a draining task, and leave a dead task`, () =>
+  test(`${family} flows stay on a draining task but move off a deleted one`, () =>
     withVip(async ({ host, client }) => {
       const address = vips[family];
       await weigh(host, "a", 1);
@@ -105,14 +105,14 @@ for (const family of families)
       );
     }));
 
-test("a task with a dead task's address loses no flow to the search for the dead task's flows", () =>
+test("conntrack cleanup for a removed task spares the flows of a new task with the same address", () =>
   withVip(async ({ host, client, network }) => {
     const call = { address: vips.ipv4 };
     const leave = () =>
       host.controller.sandbox("b").endpoints()[0]?.setBackend({ service: network.id, weight: 1 });
     await weigh(host, "a", 1);
     await shares(client, 1);
-    // The second search waits for the pause after the first search.
+    // Cleanup is throttled, so the second scan is still pending when the task is added again.
     for (let round = 0; round < 2; round++) {
       await weigh(host, "b", 1);
       await leave();

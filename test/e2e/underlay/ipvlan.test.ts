@@ -56,7 +56,7 @@ const both = (one: Who, other: Who, reached: boolean): readonly Line<Who>[] => [
 ];
 const wire = [...both("a", "outside", true), ...both("b", "outside", true)];
 
-/** Two subnets of each family, which nobody but the network has. */
+/** Two subnets per family that exist only on the ipvlan network, not on the LAN. */
 const routed = [
   { subnet: "198.51.100.0/24" },
   { subnet: "203.0.113.0/24" },
@@ -71,7 +71,7 @@ suite("ipvlan", () => {
     ["bridge", true],
     ["private", false],
   ] as const)
-    test(`mode l2 is on the wire with its parent's MAC address; flag ${flag} ${siblings ? "lets siblings talk" : "keeps siblings apart"}`, () =>
+    test(`l2 mode uses the parent's MAC address, and the ${flag} flag ${siblings ? "lets siblings talk" : "keeps siblings apart"}`, () =>
       onSwitch(async (host) => {
         const network = await create(host, "net", "l2", { flag });
         const places = {
@@ -92,7 +92,7 @@ suite("ipvlan", () => {
       }));
 
   for (const hairpin of [false, true])
-    test(`flag vepa leaves siblings to the switch, which ${hairpin ? "reflects" : "sends nothing back"}`, () =>
+    test(`the vepa flag sends sibling traffic to the switch, which ${hairpin ? "reflects" : "sends nothing back"}`, () =>
       onSwitch(async (host) => {
         setHairpin(host, hairpin);
         const network = await create(host, "net", "l2", { flag: "vepa" });
@@ -105,7 +105,7 @@ suite("ipvlan", () => {
       }));
 
   for (const mode of ["l3", "l3s"])
-    test(`mode ${mode} routes between the subnets of one parent, and to the outside`, () =>
+    test(`${mode} mode routes between subnets on the same parent and to external hosts`, () =>
       onSwitch(async (host) => {
         const network = await create(host, "net", mode, { ipam: { subnets: routed } });
         const places = {
@@ -119,7 +119,7 @@ suite("ipvlan", () => {
         }
         assert.deepEqual(await surprises(places, [...wire, ...both("a", "b", true)]), []);
         assert.equal(host.netns.exec("nft", "list", "ruleset"), "");
-        // What tells the two apart: what comes in passes the host's netfilter, or does not.
+        // The modes differ in that inbound traffic traverses the host's netfilter only in l3s.
         host.netns.exec(
           "nft",
           "add table inet own; add chain inet own in { type filter hook input priority 0; }",
@@ -132,18 +132,18 @@ suite("ipvlan", () => {
         assert.deepEqual(await surprises(places, [["outside", "a", true]]), []);
       }));
 
-  test("a router's advertisement is a way out where nobody named one, and no address", () =>
+  test("takes a default route but no address from router advertisements when no gateway is set", () =>
     onSwitch((host) => takesAdvertisedWayOut(host, (more) => create(host, "net", "l2", more))));
 
-  test("an address that somebody on the wire has is not taken", () =>
+  test("does not assign an address that is already in use on the LAN", () =>
     onSwitch((host) => takesNoHeldAddress(host, (more) => create(host, "net", "l2", more)), {
       tolerated: ["address-conflict"],
     }));
 
-  test("a network can have IPv6 alone", () =>
+  test("supports IPv6-only networks", () =>
     onSwitch((host) => hasIpv6Alone(host, (more) => create(host, "net", "l2", more))));
 
-  test("mode l2 does not route between subnets", () =>
+  test("l2 mode does not route between subnets", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "l2", { ipam: { subnets: routed } });
       const places = {
@@ -159,7 +159,7 @@ suite("ipvlan", () => {
       );
     }));
 
-  test("mode l3 with flag private keeps siblings apart", () =>
+  test("l3 mode with the private flag isolates sandboxes from each other", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "l3", { flag: "private", ipam: { subnets: routed } });
       const places = {
@@ -175,7 +175,7 @@ suite("ipvlan", () => {
       );
     }));
 
-  test("an address that moved is announced with the parent's MAC address", () =>
+  test("announces a moved address with the parent's MAC address", () =>
     onSwitch(async (host) => {
       const stale = ["lladdr", "02:00:00:00:00:99", "dev", switchLink, "nud", "stale"];
       host.outside.exec("ip", "neigh", "replace", "192.0.2.200", ...stale);
@@ -188,10 +188,10 @@ suite("ipvlan", () => {
         lines(host.outside.exec("ip", "neigh", "show", "dev", switchLink)).filter(
           (line) => /^(192.0.2.200|2001:db8::8200) /.test(line) && line.includes(address),
         ).length;
-      await until("both are known anew", () => known() === 2);
+      await until("both neighbor entries are updated", () => known() === 2);
     }));
 
-  test("names are known, a second network of the parent is refused, and the MAC address is nobody's to choose", () =>
+  test("resolves names, and rejects a second network on the parent and custom MAC addresses", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "l2");
       const { addresses } = await placeIn(host, network, "web");

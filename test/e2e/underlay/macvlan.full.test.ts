@@ -32,7 +32,7 @@ const onSwitch = (
     await work(host);
     await host.controller.purge();
     const { address, promiscuity } = linkState(host.netns, uplink);
-    assert.deepEqual([address, promiscuity], [before.address, 0], "the parent is as it was");
+    assert.deepEqual([address, promiscuity], [before.address, 0], "the parent is restored");
   }, options);
 
 function create({ controller }: TestHost, name: string, mode: string, more = {}): Promise<Network> {
@@ -50,10 +50,10 @@ const outsideOf = async (host: TestHost) => ({
   addresses: outsideAddresses,
 });
 
-/** Subnets that the wire has not got. */
+/** Subnets that do not exist on the LAN. */
 const elsewhere = { subnets: [{ subnet: "198.51.100.0/24" }, { subnet: "2001:db8:9::/64" }] };
 
-/** Two sandboxes of one network, the machine outside, and the host. */
+/** Two sandboxes on one network, the external host, and the weft host. */
 type Who = "a" | "b" | "outside" | "host";
 const both = (one: Who, other: Who, reached: boolean): readonly Line<Who>[] => [
   [one, other, reached],
@@ -71,7 +71,7 @@ const modes: readonly (readonly [mode: string, hairpin: boolean, siblings: boole
 
 suite("macvlan", () => {
   for (const [mode, hairpin, siblings] of modes)
-    test(`mode ${mode} ${siblings ? "lets siblings talk" : "keeps siblings apart"} at a switch ${hairpin ? "that" : "that never"} sends frames back`, () =>
+    test(`${mode} mode ${siblings ? "lets siblings talk" : "keeps siblings apart"} on a switch ${hairpin ? "that" : "that never"} hairpins frames`, () =>
       onSwitch(async (host) => {
         setHairpin(host, hairpin);
         const network = await create(host, "net", mode);
@@ -82,11 +82,11 @@ suite("macvlan", () => {
           host: { agent: await host.agent(host.netns), addresses: hostAddresses },
         };
         assert.deepEqual(await surprises(places, [...wire, ...both("a", "b", siblings)]), []);
-        // Not even at a switch that reflects is the host's own link among those on it.
+        // A macvlan cannot reach its own parent interface directly.
         if (!hairpin) assert.deepEqual(await surprises(places, both("a", "host", false)), []);
       }));
 
-  test("mode passthru has the wire for itself, with the parent's MAC address, and gives it back", () =>
+  test("passthru mode takes over the parent and its MAC address, and restores it afterward", () =>
     onSwitch(async (host) => {
       await assert.rejects(() => create(host, "net", "passthru"), { code: "PARENT_HAS_ADDRESSES" });
       host.netns.exec("ip", "address", "flush", "dev", uplink, "scope", "global");
@@ -114,7 +114,7 @@ suite("macvlan", () => {
       assert.deepEqual(linkState(host.netns, uplink), before);
     }));
 
-  test("two networks of one parent are told apart by their subnets alone", () =>
+  test("two networks on the same parent are separated only by their subnets", () =>
     onSwitch(async (host) => {
       const one = await create(host, "one", "bridge");
       const other = await create(host, "other", "bridge", { ipam: elsewhere });
@@ -132,7 +132,7 @@ suite("macvlan", () => {
       assert.equal(await places.b.agent.reach(ipv4Address.replace(/\/.*/, "")), places.b.addresses.ipv4);
     }));
 
-  test("names are known, ports are not published, and nothing of the host's firewall is touched", () =>
+  test("resolves names, publishes no ports, and leaves the host firewall untouched", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "bridge");
       const { agent, addresses } = await placeIn(host, network, "web");
@@ -152,7 +152,7 @@ suite("macvlan", () => {
       await agent.end();
     }));
 
-  test("an internal network is on the wire and has no way beyond it", () =>
+  test("an internal network reaches the LAN but gets no default route", () =>
     onSwitch(async (host) => {
       const ipam = {
         subnets: [
@@ -171,7 +171,7 @@ suite("macvlan", () => {
       );
     }));
 
-  test("whoever knew an address by another MAC address learns the new one at once", () =>
+  test("announces a new endpoint so that neighbors replace stale MAC addresses", () =>
     onSwitch(async (host) => {
       const stale = ["lladdr", "02:00:00:00:00:99", "dev", switchLink, "nud", "stale"];
       host.outside.exec("ip", "neigh", "replace", "192.0.2.200", ...stale);
@@ -187,25 +187,25 @@ suite("macvlan", () => {
         lines(host.outside.exec("ip", "neigh", "show", "dev", switchLink)).filter((line) =>
           line.includes("02:00:00:00:00:11"),
         ).length;
-      await until("both are known anew", () => known() === 2);
+      await until("both neighbor entries are updated", () => known() === 2);
     }));
 
   for (const mode of ["bridge", "passthru"])
-    test(`a router's advertisement is a way out where nobody named one, and no address; mode ${mode}`, () =>
+    test(`takes a default route but no address from router advertisements when no gateway is set (${mode} mode)`, () =>
       onSwitch(async (host) => {
         if (mode === "passthru") host.netns.exec("ip", "address", "flush", "dev", uplink, "scope", "global");
         await takesAdvertisedWayOut(host, (more) => create(host, "net", mode, more));
       }));
 
-  test("an address that somebody on the wire has is not taken", () =>
+  test("does not assign an address that is already in use on the LAN", () =>
     onSwitch((host) => takesNoHeldAddress(host, (more) => create(host, "net", "bridge", more)), {
       tolerated: ["address-conflict"],
     }));
 
-  test("a network can have IPv6 alone", () =>
+  test("supports IPv6-only networks", () =>
     onSwitch((host) => hasIpv6Alone(host, (more) => create(host, "net", "bridge", more))));
 
-  test("a router's advertisement is the way out before a gateway of lower priority, and after others", () =>
+  test("prefers an advertised default route over another network's gateway only if its endpoint has higher priority", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "bridge");
       const ipam = { subnets: [{}, { subnet: "2001:db8:b::/64" }] };
@@ -227,7 +227,7 @@ suite("macvlan", () => {
       const [listens, doesNot] = sandboxes;
       assert.ok(listens && doesNot);
       assert.deepEqual(await waysOut(listens), []);
-      await until("both have heard", async () => {
+      await until("both sandboxes have the advertised route", async () => {
         advertiseRouter(host.outside, switchLink);
         return (await waysOut(listens)).length === 1 && (await waysOut(doesNot)).length === 2;
       });
@@ -239,7 +239,7 @@ suite("macvlan", () => {
       assert.deepEqual(await waysOut(listens), ["119"]);
     }));
 
-  test("a named gateway is the way out, whatever routers say", () =>
+  test("uses the configured gateway and ignores router advertisements", () =>
     onSwitch(async (host) => {
       const [four] = subnets;
       const ipam = {
@@ -256,7 +256,7 @@ suite("macvlan", () => {
       assert.match(routes[0] ?? "", /^default via 2001:db8::2 dev eth0 proto 119/);
     }));
 
-  test("an IPv6 router is named by its link-local address, and a sandbox can be the IPv4 gateway", () =>
+  test("accepts a link-local IPv6 gateway, and a sandbox as the IPv4 gateway", () =>
     onSwitch(async (host) => {
       const beyond = { ipv4: "198.51.100.9", ipv6: "2001:db8:f::2" };
       host.outside.exec("ip", "address", "add", `${beyond.ipv6}/128`, "dev", "lo");
@@ -284,7 +284,7 @@ suite("macvlan", () => {
       });
     }));
 
-  test("what the kernel refuses of a sandbox is told in words, and nothing is left", () =>
+  test("reports a clear error and rolls back when the kernel rejects an endpoint", () =>
     onSwitch(async (host) => {
       const { netns, controller } = host;
       const network = await create(host, "net", "bridge");
@@ -326,7 +326,7 @@ suite("macvlan", () => {
       await controller.createSandbox("second", { endpoints: [{ network }] });
     }));
 
-  test("a parent's MTU is followed by itself, and a parent that comes back gets its sandboxes again", () =>
+  test("tracks the parent's MTU, and reconnects sandboxes when a deleted parent returns", () =>
     onSwitch(
       async (host) => {
         const network = await create(host, "net", "bridge");
@@ -339,12 +339,15 @@ suite("macvlan", () => {
         }
         host.netns.exec("ip", "link", "delete", uplink);
         host.outside.exec("ip", "link", "delete", switchLink);
-        await until("it is told", async () => (await host.controller.drift())[0]?.drift === "interface gone");
+        await until(
+          "drift reports the missing parent",
+          async () => (await host.controller.drift())[0]?.drift === "interface gone",
+        );
         await joinToSwitch(host);
-        await until("all is as it should be", async () => (await host.controller.drift()).length === 0);
+        await until("no drift remains", async () => (await host.controller.drift()).length === 0);
         const outside = await host.agent(host.outside);
         await until(
-          "the sandbox is reached",
+          "the sandbox is reachable",
           async () => (await outside.unreached(addresses.ipv4)) === undefined,
         );
         await agent.end();

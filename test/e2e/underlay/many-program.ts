@@ -1,15 +1,13 @@
-// Makes a macvlan network with many sandboxes and deletes all of it again, telling how far it is: `made N` and
-// `deleted N` a line each. What it is to do is its argument, a ManyOrder in JSON.
+// Creates and then deletes a macvlan network with many sandboxes, printing `made N` and `deleted N` progress
+// lines. Takes a JSON `ManyOrder` as its argument.
 import { Controller, type ControllerOptions } from "../../../src/index.ts";
 
-/** What the program is to do. */
 export interface ManyOrder {
   readonly options: ControllerOptions;
   readonly parent: string;
   readonly count: number;
 }
 
-/** How many are made or deleted side by side. */
 const lanes = 25;
 
 async function main({ options, parent, count }: ManyOrder): Promise<void> {
@@ -35,4 +33,4 @@ async function sideBySide(count: number, word: string, work: (i: number) => Prom
   await Promise.all(Array.from({ length: lanes }, lane));
 }
 
-await main(JSON.parse(process.argv[2] ?? "") as ManyOrder); // many.ts wrote it
+await main(JSON.parse(process.argv[2] ?? "") as ManyOrder); // from many.ts

@@ -9,7 +9,7 @@ import { joinToSwitch, linkState, uplink } from "./wire.ts";
 
 const count = 200;
 
-/** Runs the program until it says `until`, and kills it then; to its end without. */
+/** Runs the child process and kills it when it prints `until`. Without `until`, lets it finish. */
 async function run({ netns, options }: TestHost, parent: string, until?: string): Promise<void> {
   const program = fileURLToPath(new URL("./many-program.js", import.meta.url));
   const order: ManyOrder = { options, parent, count };
@@ -25,7 +25,7 @@ async function run({ netns, options }: TestHost, parent: string, until?: string)
   if (until === undefined) assert.equal(child.exitCode, 0);
 }
 
-/** Two hundred macvlan endpoints on a parent, which come and go; `parent` is `up0` or on it. */
+/** Registers tests that create and delete 200 macvlan endpoints on `parent`: `up0` or a VLAN on it. */
 export function manyEndpoints(parent: string): void {
   const onWire = (work: (host: TestHost) => Promise<void>) =>
     withHost(
@@ -40,7 +40,7 @@ export function manyEndpoints(parent: string): void {
       { opened: false },
     );
 
-  /** What was killed is there as its records say, and is deleted. */
+  /** Checks that the kernel matches the killed process's records, then deletes everything. */
   const openAndDelete = async (host: TestHost, expected: (made: number) => boolean) => {
     const controller = await host.open();
     assert.deepEqual(await controller.drift(), []);
@@ -52,15 +52,16 @@ export function manyEndpoints(parent: string): void {
   };
 
   suite(`${count} macvlan endpoints on ${parent}`, () => {
-    test("leave no link and no promiscuous parent behind", () => onWire((host) => run(host, parent)));
+    test("removes all links and takes the parent out of promiscuous mode", () =>
+      onWire((host) => run(host, parent)));
 
-    test("nor when their maker is killed halfway, and started again", () =>
+    test("cleans up after a crash halfway through creating the endpoints", () =>
       onWire(async (host) => {
         await run(host, parent, `made ${count / 2}`);
         await openAndDelete(host, (made) => made >= count / 2 && made < count);
       }));
 
-    test("nor when it is killed halfway through their deletion", () =>
+    test("cleans up after a crash halfway through deleting the endpoints", () =>
       onWire(async (host) => {
         await run(host, parent, `deleted ${count / 2}`);
         await openAndDelete(host, (left) => left > 0 && left <= count / 2);

@@ -2,21 +2,21 @@ import type { Agent } from "../agent.ts";
 import type { Protocol } from "../agent-protocol.ts";
 import type { PlainAddresses } from "../sandbox-addresses.ts";
 
-/** Tries at a time: all of them keep an emulated machine from answering any in time. */
+/** Limits concurrent probes. Running all of them together causes timeouts under emulation. */
 const atOnce = 32;
 
 const protocols: readonly Protocol[] = ["tcp", "udp", "icmp"];
 
-/** Somebody who can be reached, and asked to reach others. */
+/** A host or sandbox that can send and receive probes. */
 export interface Place {
   readonly agent: Agent;
   readonly addresses: PlainAddresses;
 }
 
-/** One who tries to reach another, by their names, and whether that is to succeed. */
+/** A source, a destination, and whether the destination should be reachable. */
 export type Line<Name extends string> = readonly [from: Name, to: Name, reached: boolean];
 
-/** Tries all lines by every protocol and both families. Gives what came out otherwise than they say. */
+/** Probes every case with each protocol and family, and returns the unexpected results. */
 export async function surprises<Name extends string>(
   places: Readonly<Record<Name, Place>>,
   lines: readonly Line<Name>[],

@@ -8,10 +8,10 @@ import { setSysctl } from "../uplink.ts";
 import { surprises } from "./reached.ts";
 import { linkState, outsideAddresses, subnets, switchLink } from "./wire.ts";
 
-/** Makes a network of the kind that a scene is played with. */
+/** Creates a network with the driver under test. */
 export type Create = (options?: NetworkOptions) => Promise<Network>;
 
-/** A sandbox takes no address that the machine outside has: neither one that is asked for nor the next one that is free. */
+/** Checks that a sandbox never gets an address in use on the LAN, whether requested or auto-assigned. */
 export async function takesNoHeldAddress(host: TestHost, create: Create): Promise<void> {
   const { controller, outside } = host;
   const network = await create();
@@ -41,24 +41,24 @@ export async function takesNoHeldAddress(host: TestHost, create: Create): Promis
   const agent = await host.agent(sandbox);
   await host.agent(outside);
   assert.equal(await agent.reach(outsideAddresses.ipv4), ipv4);
-  // Sandboxes of one network ask each other too, and what one of them has is known without asking.
+  // A conflict with another sandbox on the network is caught by IPAM, without probing.
   await assert.rejects(controller.createSandbox("b", { endpoints: [{ network, ipv4Address: ipv4 }] }), {
     code: "ADDRESS_IN_USE",
   });
 }
 
-/** A sandbox whose network has no gateway of IPv6 takes its way out from a router outside, and no address. */
+/** With no IPv6 gateway set, router advertisements must provide a default route but no address. */
 export async function takesAdvertisedWayOut(host: TestHost, create: Create): Promise<void> {
   const beyond = "2001:db8:f::2";
   host.outside.exec("ip", "address", "add", `${beyond}/128`, "dev", "lo");
-  // Else its own neighbour advertisements say that it is no router.
+  // Otherwise its neighbor advertisements would clear the router flag.
   setSysctl(host.outside, "net/ipv6/conf/all/forwarding", "1");
   const network = await create();
   const sandbox = await host.controller.createSandbox("a", { endpoints: [{ network }] });
-  await until("the sandbox hears routers", async () =>
+  await until("the sandbox can receive multicast", async () =>
     (await routesIn(host, sandbox)).some((one) => one.startsWith("multicast")),
   );
-  await until("it has a way out", async () => {
+  await until("the sandbox has a default route", async () => {
     advertiseRouter(host.outside, switchLink, { prefix: "2001:db8:77::" });
     return (await routesIn(host, sandbox)).some((one) => /^default .*proto ra metric 2048/.test(one));
   });
@@ -68,7 +68,7 @@ export async function takesAdvertisedWayOut(host: TestHost, create: Create): Pro
   assert.ok(!addresses.includes("2001:db8:77"), addresses);
 }
 
-/** Sandboxes of a network without IPv4 reach each other and the machine outside by IPv6, and have no IPv4 at all. */
+/** Checks that IPv6-only sandboxes reach each other and the external host, and have no IPv4 address. */
 export async function hasIpv6Alone(host: TestHost, create: Create): Promise<void> {
   const ipam = { subnets: subnets.filter(({ subnet }) => subnet?.includes(":")) };
   const network = await create({ ipv4: false, ipam });

@@ -20,12 +20,12 @@ needsKernel("802.1Q", "ipvlan");
 const hostNames = ["h1", "h2", "h3"] as const;
 const vlans = [10, 20] as const;
 
-/** Three hosts with weft on them, and machines of others, on the ports of one switch that carries all VLANs. */
+/** Three weft hosts and two external machines, on one switch that trunks all VLANs. */
 interface Site {
   readonly hosts: readonly { readonly netns: TestNetns; readonly controller: Controller }[];
-  /** A machine of each VLAN that has nothing to do with weft. */
+  /** One external machine per VLAN. */
   readonly others: Readonly<Record<(typeof vlans)[number], TestNetns>>;
-  /** Starts an agent; it ends with the test. */
+  /** Starts an agent, which is stopped when the test ends. */
   agentIn(netns: TestNetns | Sandbox): Promise<Agent>;
 }
 
@@ -88,7 +88,7 @@ async function startAgent(netnsPath: string): Promise<Agent> {
   }
 }
 
-/** The part of a VLAN's subnets that a host gives out. */
+/** Returns a VLAN's subnets with the IP ranges that `host` allocates from. */
 function subnetsOf(vlan: number, host: number) {
   return [
     { subnet: `10.0.${vlan}.0/24`, ipRange: `10.0.${vlan}.${host * 32}/27` },
@@ -103,7 +103,7 @@ const drivers: readonly (readonly [string, Readonly<Record<string, string>>])[] 
 
 suite("VLANs", () => {
   for (const [driver, mode] of drivers)
-    test(`${driver} sandboxes on three hosts, and machines of others, reach each other on the same VLAN only`, () =>
+    test(`${driver} sandboxes on three hosts and external machines reach each other only within a VLAN`, () =>
       withSite(async ({ hosts, others, agentIn }) => {
         const places: Record<string, Place> = {};
         const vlanOf = new Map<string, number>();
@@ -119,7 +119,7 @@ suite("VLANs", () => {
             const name = `${vlan} on host ${i}`;
             places[name] = { agent: await agentIn(sandbox), addresses: await addressesOf(sandbox) };
             vlanOf.set(name, vlan);
-            // A way to the other VLAN, had the wire one: its frames must not arrive there.
+            // Add on-link routes to the other VLAN, so that only VLAN isolation blocks the traffic.
             for (const other of vlans) if (other !== vlan) await addOnLinkRoutes(sandbox, other);
           }
         }
@@ -136,7 +136,7 @@ suite("VLANs", () => {
         for (const { netns } of hosts) assert.deepEqual(linksIn(netns), ["eth0", "eth0.10", "eth0.20", "lo"]);
       }));
 
-  test("a VLAN sub-interface that weft made is not the host's own: it has no addresses and hears no routers", () =>
+  test("creates VLAN sub-interfaces with no host addresses and with IPv6 disabled", () =>
     withSite(async ({ hosts: [host] }) => {
       assert.ok(host);
       await host.controller.createNetwork("macvlan", "v10", { options: { parent: "eth0.10" } });
@@ -150,7 +150,7 @@ suite("VLANs", () => {
       );
     }));
 
-  test("a trunk's new MTU is given to its VLAN sub-interfaces and their sandboxes by a repair", () =>
+  test("repair propagates a trunk's new MTU to its VLAN sub-interfaces and their sandboxes", () =>
     withSite(async ({ hosts: [host] }) => {
       assert.ok(host);
       const { controller, netns } = host;

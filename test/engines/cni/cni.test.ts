@@ -24,7 +24,7 @@ const container = "ad42".repeat(16);
 const netns = "/run/netns/netns-6b0b";
 const environment = { CNI_CONTAINERID: container, CNI_IFNAME: "eth0", CNI_NETNS: netns };
 
-/** The sandbox of the container, on the network `app`. */
+/** The container's sandbox, attached to network `app`. */
 const sandbox: Container = {
   ...sampleContainer,
   Name: "web",
@@ -44,7 +44,7 @@ const there = (one: Container): Partial<AllOperations> => ({
   container: async () => one,
 });
 
-/** Sends a CNI request. Returns the answer, and the requests that change something. */
+/** Sends a CNI request. Returns the result and the mutating API calls that the plugin made. */
 async function cni(
   command: string,
   {
@@ -64,10 +64,10 @@ async function cni(
   return { status, answer: stdout === "" ? undefined : JSON.parse(stdout), changes };
 }
 
-/** The fields of the request, and those of its endpoint. */
+/** The expected fields of the attach request and its endpoint. */
 type Expected = Partial<Attach> & { readonly endpoint?: Partial<EndpointConfig> };
 
-/** What engines send for a new container, and what the plugin asks of weft. */
+/** The ADD request that each runtime sends, and the attach request that it should produce. */
 const additions: Readonly<Record<string, readonly [NonNullable<Parameters<typeof cni>[1]>, Expected]>> = {
   Podman: [
     {
@@ -114,7 +114,7 @@ const additions: Readonly<Record<string, readonly [NonNullable<Parameters<typeof
           mac: "02:11:22:33:44:66",
           portMappings: [
             { hostPort: 0, containerPort: 81, protocol: "tcp", hostIP: "" },
-            { HostPort: 8080, ContainerPort: 80, Protocol: "tcp", HostIP: "" }, // as containerd writes them
+            { HostPort: 8080, ContainerPort: 80, Protocol: "tcp", HostIP: "" }, // containerd's capitalization
           ],
           dns: { servers: ["127.0.0.11", "10.96.0.10"], searches: ["prod.svc"], options: ["ndots:5"] },
         },
@@ -133,7 +133,7 @@ const additions: Readonly<Record<string, readonly [NonNullable<Parameters<typeof
 };
 
 for (const [engine, [request, { endpoint: own, ...expected }]] of Object.entries(additions))
-  test(`ADD of ${engine} attaches the container`, async () => {
+  test(`ADD from ${engine} attaches the container`, async () => {
     const { status, changes } = await cni("ADD", request);
     assert.equal(status, 0);
     const { CNI_CONTAINERID: id, CNI_NETNS: Netns } = { ...environment, ...request.env };
@@ -148,7 +148,7 @@ for (const [engine, [request, { endpoint: own, ...expected }]] of Object.entries
     ]);
   });
 
-test("the result has the format of the configuration's version, after the results of earlier plugins", async () => {
+test("formats the result for the configured CNI version and appends it to prevResult", async () => {
   const resolver = { nameservers: ["127.0.0.11", "127.0.0.11", "127.0.0.11"] };
   const own = { name: "eth0", mac: "02:11:22:33:44:66", sandbox: netns };
   const four = { address: "10.55.0.50/24", gateway: "10.55.0.1" };
@@ -173,7 +173,7 @@ test("the result has the format of the configuration's version, after the result
 
 const detached = ["removeAttachment", { Container: container, Interface: "eth0" }];
 
-test("DEL detaches the container, also without a namespace", async () => {
+test("DEL detaches the container even without a namespace", async () => {
   assert.deepEqual(await cni("DEL", { env: { CNI_NETNS: "" } }), {
     status: 0,
     answer: undefined,
@@ -181,7 +181,7 @@ test("DEL detaches the container, also without a namespace", async () => {
   });
 });
 
-test("GC removes the containers that the engine does not list and whose namespace is gone", async () => {
+test("GC detaches only unlisted containers whose namespace is gone", async () => {
   const alive = { ...sandbox, Config: { ...sandbox.Config, Netns: "/proc/self/ns/net" } };
   const listed = { "cni.dev/valid-attachments": [{ containerID: container, ifname: "eth0" }] };
   const changesOf = async (one: Container, config: object) =>
@@ -193,7 +193,7 @@ test("GC removes the containers that the engine does not list and whose namespac
   assert.deepEqual(await changesOf(starting, {}), []);
 });
 
-test("CHECK compares the container's addresses with those that ADD answered", async () => {
+test("CHECK compares the container's addresses with the ADD result", async () => {
   const { answer: prevResult } = await cni("ADD");
   const checked = (service: Partial<AllOperations>, ips = prevResult.ips) =>
     cni("CHECK", { service, config: { prevResult: { ...prevResult, ips } } });
@@ -202,7 +202,7 @@ test("CHECK compares the container's addresses with those that ADD answered", as
   assert.match((await checked(there(sandbox), [])).answer.msg, /eth0 has the address 10\.55\.0\.50\/24/);
 });
 
-test("errors have the codes of the specification", async () => {
+test("returns the error codes defined by the CNI spec", async () => {
   const fails = (error: WeftError) => ({
     ...none,
     network: () => Promise.reject(error),
@@ -230,13 +230,13 @@ test("errors have the codes of the specification", async () => {
   }
 });
 
-test("a configuration that is not JSON has an error code of its own", async () => {
+test("returns error code 6 for a config that is not valid JSON", async () => {
   const { status, stdout } = await weft(["cni"], { run: runPlugin, env: { CNI_COMMAND: "ADD" }, input: "{" });
   assert.equal(status, 1);
   assert.equal(JSON.parse(stdout).code, 6);
 });
 
-test("the program weft-cni names the versions that weft supports", async () => {
+test("weft-cni VERSION lists the supported spec versions", async () => {
   const program = path.join(repositoryFolder(), "scripts/package/weft-cni");
   const { supportedVersions } = JSON.parse(
     execFileSync(program, { env: { CNI_COMMAND: "VERSION" }, encoding: "utf8" }),

@@ -18,7 +18,7 @@ const hasResolver = ({ containers }: EngineFixture) =>
   containers.world.held.all.some(({ type }) => type === "dns-redirect");
 
 dockerTest(
-  "Docker gets a link, gateways and a MAC address, and weft asks its API nothing meanwhile",
+  "returns an interface, gateways and a MAC address without calling the Docker API",
   async (docker, host) => {
     const asked = host.engine.requests.length;
     const { ids, created, joined, addresses } = await docker.connect();
@@ -38,29 +38,26 @@ dockerTest(
   },
 );
 
-dockerTest(
-  "the user's MAC address and name of the interface count, and a missing family stays away",
-  async (docker, host) => {
-    const ifname = (name: string) => ({ "com.docker.network.endpoint.ifname": name });
-    const { created, joined } = await docker.connect({
-      mac: "02:11:22:33:44:55",
-      driverOptions: ifname("lan0"),
-      families: [4],
-    });
-    assert.deepEqual(
-      [created, joined.InterfaceName],
-      [{ Interface: {} }, { SrcName: "weft1eeeeeeeeee", DstPrefix: "lan" }],
+dockerTest("honors the requested MAC address, interface name and address families", async (docker, host) => {
+  const ifname = (name: string) => ({ "com.docker.network.endpoint.ifname": name });
+  const { created, joined } = await docker.connect({
+    mac: "02:11:22:33:44:55",
+    driverOptions: ifname("lan0"),
+    families: [4],
+  });
+  assert.deepEqual(
+    [created, joined.InterfaceName],
+    [{ Interface: {} }, { SrcName: "weft1eeeeeeeeee", DstPrefix: "lan" }],
+  );
+  const { macAddress, addresses } = onlySandbox(host).endpoints()[0]?.record() ?? {};
+  assert.deepEqual([macAddress, addresses?.length], ["02:11:22:33:44:55", 1]);
+  for (const name of ["lan", "lan1", "lan10", "0"])
+    await assert.rejects(
+      docker.connect({ key: "b2", driverOptions: ifname(name) }),
+      /end in a single 0/,
+      name,
     );
-    const { macAddress, addresses } = onlySandbox(host).endpoints()[0]?.record() ?? {};
-    assert.deepEqual([macAddress, addresses?.length], ["02:11:22:33:44:55", 1]);
-    for (const name of ["lan", "lan1", "lan10", "0"])
-      await assert.rejects(
-        docker.connect({ key: "b2", driverOptions: ifname(name) }),
-        /end in a single 0/,
-        name,
-      );
-  },
-);
+});
 
 const bridge = (name: string, value: string) => ({
   Options: { [`com.docker.network.bridge.${name}`]: value },
@@ -69,7 +66,10 @@ const loopback = bridge("host_binding_ipv4", "127.0.0.1");
 const listing = { Labels: { "weft.docker.list-exposed-ports": "true" } };
 const exposed = [{ Proto: 6, Port: 80 }];
 
-/** A network and a container, and who publishes the ports. Docker does if it gets no gateway and may look for another one. */
+/**
+ * Who publishes the ports for each network and container configuration. Docker does when Join returns no
+ * gateway and leaves its gateway service enabled.
+ */
 const publishers: readonly (readonly [string, Partial<NetworkCreateInput>, Start, string])[] = [
   ["no ports", {}, {}, "nobody"],
   ["a published port", {}, { published }, "docker"],
@@ -79,11 +79,11 @@ const publishers: readonly (readonly [string, Partial<NetworkCreateInput>, Start
   ["a task", {}, { published, driverOptions: { "weft.publish": "true" } }, "weft"],
   ["a routed network", bridge("gateway_mode_ipv4", "routed"), { published }, "weft"],
   ["an internal network", { Internal: true }, { published }, "nobody"],
-  ["a network for loopback", loopback, { published: [{ ...published[0], HostIP: "127.0.0.1" }] }, "docker"],
-  ["a network for all addresses", bridge("host_binding_ipv4", "0.0.0.0"), { published }, "docker"],
+  ["a loopback binding", loopback, { published: [{ ...published[0], HostIP: "127.0.0.1" }] }, "docker"],
+  ["a wildcard binding", bridge("host_binding_ipv4", "0.0.0.0"), { published }, "docker"],
 ];
 for (const [what, network, start, expected] of publishers)
-  dockerTest(`with ${what}, ${expected} publishes`, async (docker, host) => {
+  dockerTest(`with ${what}, ${expected} publishes ports`, async (docker, host) => {
     await docker.createNetwork("other", network);
     const { joined } = await docker.connect({ ...start, network: "other" });
     const byDocker = joined.Gateway === undefined && joined.DisableGatewayService !== true;
@@ -93,7 +93,7 @@ for (const [what, network, start, expected] of publishers)
   });
 
 dockerTest(
-  "a start whose ports would not be published as the network says fails, and leaves nothing",
+  "fails and rolls back a start whose ports cannot be published as the network requires",
   async (docker, host) => {
     await docker.createNetwork("private", loopback);
     await assert.rejects(docker.connect({ network: "private", published }), /use -p 127.0.0.1:8080:80\/tcp/);
@@ -115,7 +115,7 @@ dockerTest(
   },
 );
 
-dockerTest("Docker 28 gets its answers only when weft has done its share", async (docker, host) => {
+dockerTest("finishes sandbox setup before responding to Docker 28", async (docker, host) => {
   docker.setUp("a1");
   const { ids, addresses } = await docker.connect();
   assert.deepEqual([hasResolver(host), interfaceOf(host)], [true, ""]);
@@ -128,7 +128,7 @@ dockerTest("Docker 28 gets its answers only when weft has done its share", async
 
 for (const crashes of [false, true])
   dockerTest(
-    `weft finds the namespace of an older Docker by itself${crashes ? ", also after a crash" : ""}`,
+    `polls for the container's namespace on older Docker versions${crashes ? ", even after a crash" : ""}`,
     async (docker, host) => {
       const { ids, addresses } = await docker.connect();
       host.engine.members.set("c1", ids.EndpointID);
@@ -141,7 +141,7 @@ for (const crashes of [false, true])
     },
   );
 
-dockerTest("weft says so if Docker never takes a link", async (docker, host) => {
+dockerTest("logs a timeout if Docker never moves the interface", async (docker, host) => {
   await docker.connect();
   host.containers.clock.pass(120_000);
   await host.until(() => host.logged.some((line) => line.includes("has not moved the links of docker-a1")), {
@@ -149,12 +149,12 @@ dockerTest("weft says so if Docker never takes a link", async (docker, host) => 
   });
 });
 
-dockerTest("a Join after a restart of weft says what to do", async (_docker, { engine }) => {
+dockerTest("a Join interrupted by a restart tells the user to retry", async (_docker, { engine }) => {
   const join = { EndpointID: "e".repeat(64), SandboxKey: sandboxKey("a1") };
   await assert.rejects(engine.plugin("NetworkDriver.Join", join), /weft has restarted .*: try again/);
 });
 
-/** Returns what Docker says about a container on `app`. */
+/** Returns Docker's inspect response for a container on `app`. */
 const inspected = (name: string) => ({
   Name: `/${name}`,
   Config: { Labels: { tier: "front", [containerLabel]: "forged" } },
@@ -170,7 +170,7 @@ for (const [event, attributes] of [
   [["network", "connect", "n1"], { type: "weft", container: "c1" }],
 ] as const)
   dockerTest(
-    `a sandbox gets its container's name, labels and aliases at the event ${event[1]}`,
+    `syncs the container's name, labels and aliases on a ${event[1]} event`,
     async (docker, host) => {
       await docker.connect();
       host.engine.containers.set("c1", inspected("web"));
@@ -183,7 +183,7 @@ for (const [event, attributes] of [
       });
       const { name, aliases } = host.controller.sandbox("web").endpoints()[0]?.record() ?? {};
       assert.deepEqual([name, aliases, host.logged], ["web", ["web", "www", "myhost"], []]);
-      // The former name is free.
+      // The old name can be reused.
       await host.containers.manager.createContainer(
         request({ Name: "docker-a1", Networks: [{ Network: "app" }] }),
         { start: false },
@@ -192,7 +192,7 @@ for (const [event, attributes] of [
   );
 
 dockerTest(
-  "policies get a container's labels together with its port on Docker's gateway bridge",
+  "records a container's labels and docker_gwbridge port together for policy enforcement",
   async (docker, host) => {
     docker.setUp("a1", (await docker.connect()).addresses);
     const sandbox = host.controller.sandbox("docker-a1");
@@ -216,7 +216,7 @@ dockerTest(
   },
 );
 
-dockerTest("a container whose name a container of weft has gets a longer one", async (docker, host) => {
+dockerTest("adds a suffix to a name that collides with a weft container", async (docker, host) => {
   await host.containers.manager.createContainer(request({ Name: "web" }), { start: false });
   await docker.connect();
   host.engine.containers.set("c1", inspected("web"));
@@ -225,7 +225,7 @@ dockerTest("a container whose name a container of weft has gets a longer one", a
 });
 
 dockerTest(
-  "after a restart, weft removes what Docker has removed meanwhile, and learns the names of the rest",
+  "after a restart, drops containers that Docker removed and syncs the names of the rest",
   async (docker, host) => {
     const { ids } = await docker.connect();
     await docker.connect({ key: "b2" });
@@ -242,7 +242,7 @@ dockerTest(
 );
 
 dockerTest(
-  "weft's own commands take a container off its network only by force, and leave nothing",
+  "requires force to disconnect a Docker container through weft, and cleans up afterward",
   async (docker, host) => {
     const { ids } = await docker.connect();
     await assert.rejects(
@@ -278,12 +278,12 @@ for (const networks of [
     },
   );
 
-dockerTest("a task has its name before its program starts", async (docker, host) => {
+dockerTest("names a task before its process starts", async (docker, host) => {
   await docker.connect({ network: "app", driverOptions: { "weft.name": "shop_api.1.0123456789ab" } });
   assert.equal(onlySandbox(host).containerId, "shop_api.1.0123456789ab");
 });
 
-dockerTest("a new network hides no machine that a container of Docker names", async (docker, host) => {
+dockerTest("new subnets avoid a container's DNS servers and extra hosts", async (docker, host) => {
   await docker.connect();
   const HostConfig = {
     Dns: ["172.17.0.53", "172.18.0.53"],
@@ -297,7 +297,7 @@ dockerTest("a new network hides no machine that a container of Docker names", as
 });
 
 dockerTest(
-  "a task's port is open in both families before Docker shows its namespace",
+  "binds a task's port on IPv4 and IPv6 before Docker creates its namespace",
   async (docker, host) => {
     await docker.connect({ published, driverOptions: { "weft.publish": "true" } });
     const { bindings } = onlySandbox(host).info();
@@ -308,7 +308,7 @@ dockerTest(
   },
 );
 
-dockerTest("a container is named if Docker has an endpoint of it that weft lacks", async (docker, host) => {
+dockerTest("reports a Docker container whose endpoint is unknown to weft", async (docker, host) => {
   const problems = async () => (await host.engines.engines())[0]?.Problems;
   const { ids } = await docker.connect();
   host.engine.members.set("web", ids.EndpointID);

@@ -2,20 +2,20 @@ import type { NetworkCreateInput } from "../../../src/api/index.ts";
 import { parseAddress, parseInterfaceAddress } from "../../../src/core/index.ts";
 import { type EngineFixture, engineTest } from "../engine-fixture.ts";
 
-/** What Docker sends about a container on one network. */
+/** The parameters that Docker sends when it connects a container to a network. */
 export interface Start {
-  /** The last part of the namespace's path. Default: `a1`. */
+  /** The base name of the namespace path. Default: `a1`. */
   readonly key?: string;
   readonly network?: string;
   readonly mac?: string;
   readonly driverOptions?: Readonly<Record<string, string>>;
   readonly published?: readonly object[];
   readonly exposed?: readonly object[];
-  /** Default: all of the network's. */
+  /** Default: all of the network's address families. */
   readonly families?: readonly (4 | 6)[];
 }
 
-/** A daemon to which a Docker Engine was added. It has the dual-stack network `app`. */
+/** A daemon with a Docker Engine registered and a dual-stack network named `app`. */
 export class DockerFixture {
   readonly host: EngineFixture;
   #lastEndpoint = 0;
@@ -24,13 +24,13 @@ export class DockerFixture {
     this.host = host;
   }
 
-  /** Creates a network of weft, and waits until Docker has it. */
+  /** Creates a weft network and waits until it is synced to Docker. */
   async createNetwork(name: string, request: Partial<NetworkCreateInput> = {}): Promise<void> {
     await this.host.createNetwork(name, request);
     await this.host.engines.docker?.sync();
   }
 
-  /** Returns weft's id of a pool of one of its networks. */
+  /** Returns the IPAM pool ID for one address family of a network. */
   async poolId(network: string, family: 4 | 6): Promise<unknown> {
     const { id, pools } = this.host.controller.network(network).info();
     const Pool = pools.find((pool) => pool.family === family)?.pool;
@@ -39,7 +39,7 @@ export class DockerFixture {
     ).PoolID;
   }
 
-  /** Sends what Docker sends when it connects a container. */
+  /** Replays the plugin calls that Docker makes to connect a container. */
   async connect({
     key = "a1",
     network = "app",
@@ -79,7 +79,7 @@ export class DockerFixture {
     return { ids, created, joined, addresses: Object.values(addresses).filter((address) => address !== "") };
   }
 
-  /** Creates a container's namespace, with an interface `eth0` if it gets `addresses`. */
+  /** Simulates Docker creating a container's namespace, with an `eth0` if `addresses` are given. */
   setUp(key: string, addresses: readonly string[] = []): void {
     const { facts, containers } = this.host;
     const path = sandboxKey(key);
@@ -103,7 +103,7 @@ export class DockerFixture {
 
 export const sandboxKey = (key: string) => `/var/run/docker/netns/${key}`;
 
-/** Runs `use` with a Docker Engine that weft follows. */
+/** Registers a test that runs with a fake Docker Engine added to the daemon. */
 export function dockerTest(
   name: string,
   use: (docker: DockerFixture, host: EngineFixture) => Promise<void>,
@@ -114,7 +114,7 @@ export function dockerTest(
       IPAM: { Config: [{ Subnet: "10.66.0.0/24" }, { Subnet: "fd66::/64" }] },
     });
     await host.engines.addEngine({ Name: "docker", Socket: host.socket });
-    // The last question of the first catch-up.
+    // Wait for the last request of the initial sync.
     await host.until(() => host.engine.requests.includes(`GET /networks/${host.engine.idOf("app")}`));
     await use(new DockerFixture(host), host);
   });

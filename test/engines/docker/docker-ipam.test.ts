@@ -6,7 +6,7 @@ import { DockerIpam, type DockerIpamInit } from "../../../src/engines/docker/doc
 import { ClusterTime } from "../../cluster/node/cluster-time.ts";
 import { DaemonLife } from "../../cluster/node/daemon-life.ts";
 
-test("a reservation ends a minute after its own beginning, also if its address was reserved before", async () => {
+test("a reservation expires after a full minute, even if the address was reserved before", async () => {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
   const releases: number[] = [];
@@ -14,7 +14,7 @@ test("a reservation ends a minute after its own beginning, also if its address w
     address: "10.66.0.2/24",
     release: async () => void releases.push(time.monotonic()),
   });
-  // A reservation uses nothing else of the network and the daemon.
+  // Stub only the parts of the network and daemon that reservations use.
   const network = { id: "app", reserveAddress } as unknown as Network;
   const init: unknown = { clock, signal: new AbortController().signal, onError: assert.ifError };
   const ipam = new DockerIpam(init as DockerIpamInit);

@@ -8,7 +8,7 @@ const namesInDocker = ({ engine }: EngineFixture) =>
 const problems = async ({ engines }: EngineFixture) =>
   (await engines.engines()).flatMap(({ Problems }) => Problems);
 
-/** Sends what Docker sends for `docker network create`, up to the event. Returns the id of the pool. */
+/** Replays the plugin calls of `docker network create`, but not the event. Returns the pool ID. */
 async function createByDocker(
   { engine }: EngineFixture,
   Name: string,
@@ -32,7 +32,7 @@ async function createByDocker(
 }
 
 dockerTest(
-  "Docker has weft's networks and the bridge for published ports, until the engine is removed",
+  "maintains weft's networks and docker_gwbridge in Docker until the engine is removed",
   async (_docker, host) => {
     const { engine, engines } = host;
     assert.deepEqual(namesInDocker(host), ["app", "docker_gwbridge"]);
@@ -55,7 +55,7 @@ dockerTest(
   },
 );
 
-engineTest("a docker_gwbridge that weft has not created stays", async (host) => {
+engineTest("keeps a docker_gwbridge that weft did not create", async (host) => {
   host.engine.networks.set(NetworkID, { Name: "docker_gwbridge", Driver: "bridge", IPAM: { Config: [] } });
   assert.deepEqual(await host.engines.addEngine({ Name: "docker", Socket: host.socket }), {
     Changes: [],
@@ -65,22 +65,19 @@ engineTest("a docker_gwbridge that weft has not created stays", async (host) => 
   assert.deepEqual(namesInDocker(host), ["docker_gwbridge"]);
 });
 
-dockerTest(
-  "an Engine that does not answer is not added, and the former one goes on",
-  async (docker, host) => {
-    await assert.rejects(
-      host.engines.addEngine({ Name: "docker", Socket: "/nowhere" }),
-      /Docker does not answer at \/nowhere/,
-    );
-    assert.deepEqual(await host.engines.engines(), [
-      { Name: "docker", Socket: host.socket, Version: "28.5.2", Tested: true, Problems: [] },
-    ]);
-    await docker.connect();
-  },
-);
+dockerTest("rejects an unreachable engine and keeps the previous one", async (docker, host) => {
+  await assert.rejects(
+    host.engines.addEngine({ Name: "docker", Socket: "/nowhere" }),
+    /Docker does not answer at \/nowhere/,
+  );
+  assert.deepEqual(await host.engines.engines(), [
+    { Name: "docker", Socket: host.socket, Version: "28.5.2", Tested: true, Problems: [] },
+  ]);
+  await docker.connect();
+});
 
 dockerTest(
-  "a network that Docker refuses is reported once, and hinders only those that need it",
+  "reports a network that Docker rejects once, and fails only syncs that need it",
   async (docker, host) => {
     host.engine.networks.set(NetworkID, { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
     await docker.createNetwork("alike");
@@ -96,7 +93,7 @@ dockerTest(
 );
 
 dockerTest(
-  "a network of Docker becomes one of weft when its name is known, and ends with it",
+  "adopts a Docker-created network once its name is known, and removes it when Docker does",
   async (_docker, host) => {
     const { engine, controller } = host;
     const PoolID = await createByDocker(host, "mine");
@@ -119,7 +116,7 @@ dockerTest(
 );
 
 dockerTest(
-  "a network that weft cannot create fails in Docker, or says why when a container needs it",
+  "reports an invalid Docker network at creation or when a container first uses it",
   async (_docker, host) => {
     await assert.rejects(createByDocker(host, "mine", { colour: "red" }), /unknown option "colour"/);
     const PoolID = await createByDocker(host, "no name");
@@ -131,7 +128,7 @@ dockerTest(
 );
 
 dockerTest(
-  "Docker's new networks get different subnets, far from those that Docker takes itself",
+  "allocates distinct subnets for Docker networks, away from the ones Docker picks first",
   async (_docker, { engine }) => {
     const ask = () => engine.plugin("IpamDriver.RequestPool", { Pool: "" });
     const [first, second] = await Promise.all([ask(), ask()]);
@@ -146,13 +143,13 @@ dockerTest(
   },
 );
 
-dockerTest("an address is reserved until Docker gives it back, or for a minute", async (docker, host) => {
+dockerTest("reserves an address until Docker releases it or a minute passes", async (docker, host) => {
   const PoolID = await docker.poolId("app", 4);
   const ask = async (Address = "") =>
     (await host.engine.plugin("IpamDriver.RequestAddress", { PoolID, Address })).Address;
   const inUse = () => Number(host.controller.network("app").status().pools[0]?.inUse);
   const before = inUse();
-  // Docker asks again for a fixed address after a crash has cut its first try short.
+  // Docker requests a static address again if a crash interrupted its first attempt.
   assert.deepEqual(
     [await ask(), await ask(), await ask("10.66.0.3")],
     ["10.66.0.2/24", "10.66.0.3/24", "10.66.0.3/24"],
@@ -165,7 +162,7 @@ dockerTest("an address is reserved until Docker gives it back, or for a minute",
   await host.until(() => inUse() === before + 1, { wake: true });
 });
 
-dockerTest("the engine goes whole or not at all, and its networks stay in weft", async (_docker, host) => {
+dockerTest("engine removal is all-or-nothing and keeps the networks in weft", async (_docker, host) => {
   await createByDocker(host, "mine");
   await host.engines.docker?.sync();
   host.engine.members.set("web", "e".repeat(64));
@@ -178,7 +175,7 @@ dockerTest("the engine goes whole or not at all, and its networks stay in weft",
 
 for (const isInUse of [false, true])
   dockerTest(
-    `a network that Docker has removed while weft was down ${isInUse ? "comes back if weft uses it" : "ends"}`,
+    `a network deleted in Docker while weft was down is ${isInUse ? "recreated if in use" : "removed"}`,
     async (_docker, host) => {
       await createByDocker(host, "mine");
       await host.engines.docker?.sync();
@@ -191,7 +188,7 @@ for (const isInUse of [false, true])
   );
 
 dockerTest(
-  "a creation that Docker has not finished does not hide the next one with its subnet",
+  "an abandoned network creation does not shadow a later one with the same subnet",
   async (_docker, host) => {
     const unfinished = { NetworkID: "0".repeat(64), IPv4Data: [{ Pool: "10.77.0.0/16" }], Options: {} };
     await host.engine.plugin("NetworkDriver.CreateNetwork", unfinished);
@@ -203,7 +200,7 @@ dockerTest(
   },
 );
 
-dockerTest("only stopped containers are connected to a network that comes back", async (docker, host) => {
+dockerTest("reconnects only stopped containers to a recreated network", async (docker, host) => {
   const on = (Id: string, State: string) => ({
     Id,
     State,
@@ -216,7 +213,7 @@ dockerTest("only stopped containers are connected to a network that comes back",
   assert.deepEqual(host.engine.bodies, [{ Container: "stopped", EndpointConfig: { Aliases: ["stopped"] } }]);
 });
 
-dockerTest("Docker gets no network that only has options for others", async (_docker, host) => {
+dockerTest("does not sync config-only networks to Docker", async (_docker, host) => {
   await host.createNetwork("options", { ConfigOnly: true });
   await host.engines.docker?.sync();
   assert.deepEqual(

@@ -1,7 +1,7 @@
 import { request } from "node:http";
 import { text } from "node:stream/consumers";
 
-/** Sends a message as Docker does, and returns the answer. */
+/** Calls a plugin method the way Docker does, and returns the parsed response. */
 export function call(socketPath: string, name: string, body: string): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const sent = request({ socketPath, method: "POST", path: `/${name}` }, (response) =>

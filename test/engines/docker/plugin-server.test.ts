@@ -10,7 +10,7 @@ import { JoinRequest, portText } from "../../../src/engines/docker/messages.ts";
 import { method, servePlugin } from "../../../src/engines/docker/plugin-server.ts";
 import { call } from "./plugin-call.ts";
 
-test("a plugin answers its methods, and survives everything else", async () => {
+test("serves known methods and survives unknown, malformed and truncated requests", async () => {
   const folder = mkdtempSync(join(tmpdir(), "weft-plugin-"));
   const socketPath = join(folder, "plugins/weft.sock");
   const ports = method(JoinRequest, ({ Options }) => ({ ports: Options.published.map(portText) }));
@@ -55,7 +55,7 @@ test("a plugin answers its methods, and survives everything else", async () => {
   rmSync(folder, { recursive: true });
 });
 
-test("a plugin that ends answers whole messages, and waits for no client that stalls", {
+test("close finishes in-flight requests without waiting for stalled clients", {
   timeout: 60_000,
 }, async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "weft-plugin-"));

@@ -11,14 +11,14 @@ import { call } from "./plugin-call.ts";
 
 const program = fileURLToPath(new URL("./plugin-program.js", import.meta.url));
 
-test("Docker can connect before the plugin runs, if systemd holds the socket", async () => {
+test("systemd socket activation lets Docker connect before the plugin has started", async () => {
   const folder = mkdtempSync(join(tmpdir(), "weft-plugin-"));
   const socketPath = join(folder, "weft.sock");
   const args = ["--listen", socketPath, "--fdname", "docker", process.execPath, program];
   const child = spawnIn(ownNetns, findProgram("systemd-socket-activate"), args, { stdio: "ignore" });
   const ended = once(child, "exit");
   try {
-    await until("systemd listens", () => existsSync(socketPath));
+    await until("systemd is listening", () => existsSync(socketPath));
     assert.deepEqual(await call(socketPath, "NetworkDriver.Leave", "{}"), {
       Err: "weft has no method NetworkDriver.Leave",
     });

@@ -12,7 +12,7 @@ import { repositoryFolder } from "../../fixture-file.ts";
 const container = "ad42".repeat(16);
 const netns = "/run/netns/netns-6b0b";
 
-/** What netavark 1.17 sent for `podman run` of Podman 5.8. */
+/** A request captured from netavark 1.17 during `podman run` with Podman 5.8. */
 const setup = {
   container_id: container,
   container_name: "web",
@@ -60,7 +60,7 @@ const endpoint: ContainerEndpoint = {
   DriverOpts: {},
 };
 
-/** Sends a message of netavark's. Returns the answer, and the requests that change something. */
+/** Runs the netavark plugin. Returns the response and the mutating API calls that it made. */
 async function netavark(args: readonly string[], message: object, service: Partial<AllOperations>) {
   const { status, stdout, stderr, calls } = await weft(["netavark", ...args], {
     run: runPlugin,
@@ -111,7 +111,10 @@ test("setup attaches the container, and teardown detaches it", async () => {
   });
 });
 
-/** What Podman 5.8 sent for `podman network create -d weft --subnet 10.9.0.0/24 --gateway 10.9.0.1 --internal --label a=b two`. */
+/**
+ * A request captured from Podman 5.8 for `podman network create -d weft --subnet 10.9.0.0/24 --gateway
+ * 10.9.0.1 --internal --label a=b two`.
+ */
 const network = {
   name: "two",
   id: "2cb7".repeat(16),
@@ -125,7 +128,7 @@ const network = {
 };
 const recorded = { ...network, dns_enabled: false, ipam_options: { driver: "none" } };
 
-test("create creates the network in weft, which then chooses the addresses", async () => {
+test("create adds the network to weft and disables Podman's IPAM and DNS", async () => {
   const { answer, changes } = await netavark(["create"], network, {});
   assert.deepEqual(answer, recorded);
   const request = NetworkCreate.parse({
@@ -138,7 +141,7 @@ test("create creates the network in weft, which then chooses the addresses", asy
   assert.deepEqual(changes, [["createNetwork", request]]);
 });
 
-test("create takes the network that weft still has, unless it differs", async () => {
+test("create reuses an existing weft network unless its settings differ", async () => {
   const existing = (Subnet: string, Internal = true) => ({
     createNetwork: () =>
       Promise.reject(new WeftError("NETWORK_EXISTS", "network with name two already exists")),
@@ -155,7 +158,7 @@ test("create takes the network that weft still has, unless it differs", async ()
   }
 });
 
-test("create refuses settings that would have no effect", async () => {
+test("create rejects settings that would have no effect", async () => {
   const lease_range = { start_ip: "10.9.0.10", end_ip: "10.9.0.20" };
   const ranged = { ...network, subnets: [{ subnet: "10.9.0.0/24", lease_range }] };
   for (const [setting, message] of [
@@ -169,13 +172,13 @@ test("create refuses settings that would have no effect", async () => {
   }
 });
 
-test("an unknown command is an error of the protocol", async () => {
+test("returns a JSON error for an unknown command", async () => {
   const { status, answer } = await netavark(["move"], {}, {});
   assert.equal(status, 1);
   assert.match(answer.error, /unknown command "move"/);
 });
 
-test("the program weft-netavark tells its version", () => {
+test("weft-netavark info reports the version", () => {
   const program = path.join(repositoryFolder(), "scripts/package/weft-netavark");
   const answer = JSON.parse(execFileSync(program, ["info"], { encoding: "utf8" }));
   assert.deepEqual(answer, { version: weftVersion, api_version: "1.0.0" });

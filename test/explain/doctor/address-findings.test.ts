@@ -17,7 +17,7 @@ const factsOf = ({ bare: { facts } }: World) => {
   return facts;
 };
 
-test("a network with free addresses that nobody else uses has no finding, and a full one has", () =>
+test("reports a network only when its address pool is exhausted", () =>
   withTwin(async (world) => {
     const { controller } = world;
     const subnets = [{ subnet: "10.7.0.0/30" }];
@@ -29,7 +29,7 @@ test("a network with free addresses that nobody else uses has no finding, and a 
     ]);
   }));
 
-test("the end of the predefined subnets is reported before a network needs one", () =>
+test("reports exhausted default address pools before a network creation fails", () =>
   withTwin(
     async (world) => {
       assert.deepEqual(await found(world), []);
@@ -42,7 +42,7 @@ test("the end of the predefined subnets is reported before a network needs one",
     { pools: [{ base: "10.7.0.0/24", size: 24 }] },
   ));
 
-test("a sandbox's address that another machine also has is a problem, unless the user turned the probes off", () =>
+test("reports an address conflict with another machine unless conflict probes are disabled", () =>
   withTwin(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");

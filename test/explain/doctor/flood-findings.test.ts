@@ -4,7 +4,7 @@ import { droppedFloods, hostLinkName, tunnelName } from "../../../src/drivers/in
 import { floodFindings } from "../../../src/explain/doctor/flood-findings.ts";
 import { ServiceScene } from "../../cluster/node/service-scene.ts";
 
-test("each container whose floods were dropped is named, and the host too", async () => {
+test("reports each container, and the host, whose flooded frames were rate-limited", async () => {
   const scene = await ServiceScene.create(1);
   for (const name of ["calm", "loud"]) await scene.run(1, name);
   const { controller } = scene.host(1);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { hiddenNameFindings } from "../../../src/explain/doctor/name-findings.ts";
 import { ServiceScene } from "../../cluster/node/service-scene.ts";
 
-test("a container is named if a service of its network has its name or its alias", async () => {
+test("reports a container whose name or alias is shadowed by a service on its network", async () => {
   const scene = await ServiceScene.create(1);
   const { controller } = scene.host(1);
   const network = controller.network("front");
@@ -16,7 +16,7 @@ test("a container is named if a service of its network has its name or its alias
   await scene.serve("db");
   const Networks = [{ Network: "front", Aliases: ["www"] }];
   await scene.serve("web", { Container: { Command: { Args: ["serve"] }, Hostname: "web", Networks } });
-  // An engine calls a task's host name an alias.
+  // Engines report a task's hostname as an alias.
   const task =
     controller
       .sandboxes()

@@ -26,7 +26,7 @@ const routes: readonly (readonly [destination: string, table: number, expected: 
   ["10.0.0.0/8", 254, /^note: 10\.7\.0\.0\/16 hides a part of a route to 10\.0\.0\.0\/8/],
 ];
 
-test("a network is named if it overlaps a route in any table", () =>
+test("reports a network that overlaps a route in any routing table", () =>
   withTwin(async (world) => {
     const subnets = await subnetsOf(world);
     const facts = new FixedFacts();
@@ -40,7 +40,7 @@ test("a network is named if it overlaps a route in any table", () =>
     }
   }));
 
-test("a network is named if it hides a name server, or will hide one", () =>
+test("reports a network whose subnet shadows, or will shadow, a DNS server", () =>
   withTwin(async (world) => {
     const subnets = await subnetsOf(world);
     const hidden = hiddenServerFindings(subnets, ["10.7.0.2", "10.8.0.2", "fd07::2"]);
@@ -52,7 +52,7 @@ test("a network is named if it hides a name server, or will hide one", () =>
     facts.resolvConfText = "nameserver 10.7.0.2";
     assert.equal(overlapFindings(facts, subnets, ["fd07::2"], []).length, 2);
     facts.ownAddresses = [{ address: parseAddress("10.7.0.1") }];
-    assert.deepEqual(overlapFindings(facts, subnets, [], []), [], "the server may be a sandbox");
+    assert.deepEqual(overlapFindings(facts, subnets, [], []), [], "the DNS server may be a container");
     assert.match(
       overlapWarnings(facts, world.controller.network("n1"), [], []).join(),
       /^network n1: 10\.7\.0\.0\/16 will hide the name server 10\.7\.0\.2/,

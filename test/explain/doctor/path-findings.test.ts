@@ -5,10 +5,10 @@ import { pathFindings } from "../../../src/explain/doctor/path-findings.ts";
 
 const paths = (found: Readonly<Record<string, number | undefined>>) =>
   Object.entries(found).map(
-    ([hostname, mtu]) => ({ node: { hostname }, linkMtu: 1500, result: { mtu, checked: 0 } }) as NodePath, // all that is read
+    ([hostname, mtu]) => ({ node: { hostname }, linkMtu: 1500, result: { mtu, checked: 0 } }) as NodePath, // partial stub
   );
 
-test("paths that lose large packets, and those that cannot be checked, are named with their nodes", () => {
+test("reports, by node, paths that drop large packets or whose MTU cannot be probed", () => {
   const found = pathFindings(paths({ a: 1500, b: 1400, c: undefined, d: 1400, e: 1280, f: undefined }));
   assert.deepEqual(
     found.map(({ Check, Level, Found }) => `${Check}: ${Level}: ${Found.split(",")[0]}`),

@@ -24,7 +24,7 @@ const eth0: HostLink = {
 const gateway = parseAddress("192.0.2.1");
 const router6 = parseAddress("fe80::1");
 
-/** Returns the findings of a host as `CHECK LEVEL: FOUND`. */
+/** Returns the default route findings for a host, as `CHECK LEVEL: FOUND`. */
 function found(ways: { readonly 4?: WayOut; readonly 6?: WayOut }, more: Partial<FixedFacts> = {}) {
   const facts = Object.assign(new FixedFacts(), more);
   if (ways[4] !== undefined) facts.waysOut.set(4, ways[4]);
@@ -41,22 +41,22 @@ const table: readonly (readonly [
   ["only IPv6", { 6: { link: eth0, gateway: router6 } }, [/^default route: IPv6 ok: eth0, by fe80::1$/]],
   ["a tunnel", { 4: { link: { ...eth0, kind: "wireguard" } } }, [/^default route: IPv4 ok: eth0$/]],
   [
-    "a cable that is not plugged in, and IPv6 by another link",
+    "no carrier for IPv4, with IPv6 on another link",
     { 4: { link: { ...eth0, running: false }, gateway }, 6: { link: eth0, gateway: router6 } },
     [/^default route: IPv4 problem: eth0, which has no carrier/, /^default route: IPv6 ok/],
   ],
   [
-    "a default route on the host's end of a sandbox's interface",
+    "a route via a container's host-side veth",
     { 4: { link: { ...eth0, name: "veth1", kind: "veth", ours: true } } },
     [/^default route: IPv4 problem: veth1, which belongs to weft/],
   ],
   [
-    "a default route on a bridge of weft without a router",
+    "a route via a weft bridge with no gateway",
     { 4: { link: { ...eth0, name: "br-1", kind: "bridge", ours: true } } },
     [/^default route: IPv4 problem: br-1, which belongs to weft/],
   ],
   [
-    "a router in a sandbox or behind a bridge of weft",
+    "a gateway behind a weft bridge",
     { 4: { link: { ...eth0, name: "br-1", kind: "bridge", ours: true }, gateway } },
     [/^default route: IPv4 ok/],
   ],
@@ -69,17 +69,17 @@ const table: readonly (readonly [
 ];
 
 for (const [what, ways, expected] of table)
-  test(`the way out: ${what}`, () => {
+  test(`default route check: ${what}`, () => {
     const lines = found(ways);
     assert.equal(lines.length, expected.length, lines.join("\n"));
     for (const [index, pattern] of expected.entries()) assert.match(lines[index] ?? "", pattern);
   });
 
-test("the way out: an interface that is down", () => {
+test("default route check: an interface that is down", () => {
   assert.match(found({}, { down: ["eth1"] }).join(), /^default route problem: .* eth1 is down$/);
 });
 
-test("each link that does not forward is named while the host forwards", () => {
+test("reports each interface with forwarding disabled when the host has it enabled", () => {
   const facts = new FixedFacts();
   const links = ["eth1", "eth0.5"];
   for (const link of links) facts.sysctls.set(`net/ipv4/conf/${link}/forwarding`, "0");
@@ -91,7 +91,7 @@ test("each link that does not forward is named while the host forwards", () => {
   );
 });
 
-test("a nearly full table of the kernel is a problem, with the sysctl that enlarges it", () => {
+test("reports a nearly full kernel table and the sysctl that enlarges it", () => {
   const tables = [
     { holds: "connections", used: 950, limit: 1000, sysctl: "net/netfilter/nf_conntrack_max" },
     { holds: "IPv4 neighbours", used: 900, limit: 1024, sysctl: "net/ipv4/neigh/default/gc_thresh3" },
@@ -109,7 +109,7 @@ test("a nearly full table of the kernel is a problem, with the sysctl that enlar
   );
 });
 
-test("a name server that refuses questions answers, and one that nobody runs does not", async () => {
+test("counts a DNS server that returns REFUSED as responding, but not a closed port", async () => {
   const socket = createSocket("udp4");
   socket.on("message", (message, { port, address }) => {
     const reply = Buffer.from(message);

@@ -33,7 +33,7 @@ const network = (underlay: Partial<Underlay> = {}, joined = true): UnderlayNetwo
   joined,
 });
 
-/** Returns the level of each check by its name. */
+/** Returns each check's level, keyed by check name. */
 function levels(
   facts: FixedFacts,
   ...networks: readonly UnderlayNetwork[]
@@ -53,13 +53,13 @@ const table: readonly (readonly [
   ["a link without carrier", { running: false }, network(), { link: "warning" }],
   ["a wireless station", { wireless: station }, network(), { link: "ok", wireless: "problem" }],
   [
-    "a wireless station whose address the sandboxes share",
+    "a wireless station whose MAC the containers share",
     { wireless: station },
     network({ sharesMac: true }),
     { link: "ok", wireless: "ok" },
   ],
   [
-    "a wireless station that uses frames with four addresses",
+    "a wireless station in 4-address mode",
     { wireless: { ...station, fourAddress: true } },
     network(),
     { link: "ok", wireless: "ok" },
@@ -77,7 +77,7 @@ const table: readonly (readonly [
     { link: "ok", wireless: "problem" },
   ],
   ["a small enough MTU", {}, network({ mtu: 1500 }), { link: "ok" }],
-  ["a too large MTU", {}, network({ mtu: 9000 }), { link: "ok", MTU: "problem" }],
+  ["an oversized MTU", {}, network({ mtu: 9000 }), { link: "ok", MTU: "problem" }],
   [
     "promiscuous mode that is needed but off",
     {},
@@ -103,7 +103,7 @@ const table: readonly (readonly [
     { link: "ok", "promiscuous mode": "ok" },
   ],
   [
-    "promiscuous mode that is on without need",
+    "promiscuous mode that is on but not needed",
     { promiscuity: 1, promiscuousFlag: true },
     network(),
     { link: "ok", "promiscuous mode": "note" },
@@ -111,19 +111,19 @@ const table: readonly (readonly [
 ];
 
 for (const [what, link, one, expected] of table) {
-  test(`the doctor checks ${what}`, () => {
+  test(`doctor checks ${what}`, () => {
     const named = Object.entries(expected).map(([check, level]) => [`underlay of lan: ${check}`, level]);
     assert.deepEqual(levels(factsWith(link), one), Object.fromEntries(named));
   });
 }
 
-test("every problem has advice, and every good result has none", () => {
+test("gives advice for every finding except ok ones", () => {
   const all = table.flatMap(([, link, one]) => underlayFindings(factsWith(link), [one]));
   for (const { Check, Level, Advice } of all)
     assert.equal(Advice === "", Level === "ok", `${Check} ${Level}: ${Advice}`);
 });
 
-test("the known reasons for promiscuous mode are named", () => {
+test("reports why an interface is in promiscuous mode", () => {
   const found = (link: Partial<WireLink>) =>
     underlayFindings(factsWith(link), [network()]).find(({ Check }) => Check.endsWith("promiscuous mode"))
       ?.Found;
@@ -137,7 +137,7 @@ test("the known reasons for promiscuous mode are named", () => {
   );
 });
 
-test("every platform has advice for sandboxes with their own MAC addresses and for ipvlan", () => {
+test("has advice on every platform for both per-container MAC addresses and ipvlan", () => {
   for (const platformName of platforms) {
     const facts = factsWith({}, { platformName });
     const [, own] = underlayFindings(facts, [network()]);
@@ -150,7 +150,7 @@ test("every platform has advice for sandboxes with their own MAC addresses and f
   }
 });
 
-test("without such a network, the doctor checks the links that one could use, and is brief", () => {
+test("gives only notes about candidate interfaces when there is no underlay network", () => {
   const hardware = { hardware: ["eth0"] };
   assert.deepEqual(levels(factsWith({}, hardware)), {});
   assert.deepEqual(levels(factsWith({ wireless: station }, hardware)), { "underlay: eth0": "note" });

@@ -5,7 +5,7 @@ import { routedSubnets } from "../../../src/explain/doctor/overlap-findings.ts";
 import { arpFindings, wayInFindings } from "../../../src/explain/doctor/way-in-findings.ts";
 import { withTwin } from "../../cnm/world.ts";
 
-test("a network is named if the host does not send to its sandboxes by its bridge", () =>
+test("reports a network whose containers the host does not route to via its bridge", () =>
   withTwin(async ({ controller }) => {
     const subnets = [{ subnet: "10.7.0.0/16" }, { subnet: "fd07::/64" }];
     const network = await controller.createNetwork("bridge", "n1", { ipv6: true, ipam: { subnets } });
@@ -21,15 +21,15 @@ test("a network is named if the host does not send to its sandboxes by its bridg
       };
       return wayInFindings(facts, routedSubnets([network])).map(({ Found }) => Found.split(",")[0]);
     };
-    assert.deepEqual(found("tun0", "tun0"), [], "the network has no sandbox");
+    assert.deepEqual(found("tun0", "tun0"), [], "the network has no containers");
     await controller.createSandbox("box", { endpoints: [{ network }] });
     assert.deepEqual(found(bridge, bridge), []);
     assert.deepEqual(found("tun0", bridge), ["the host sends packets for 10.7.0.2 to tun0"]);
     assert.deepEqual(found(bridge, undefined), ["the host has no route to fd07::2"]);
-    assert.deepEqual(found("tun0", undefined, []), [], "the host has no address in the network");
+    assert.deepEqual(found("tun0", undefined, []), [], "the host has no address on the network");
   }));
 
-test("a network is named if the host answers no ARP request on its bridge", () =>
+test("reports a network whose bridge ignores all ARP requests", () =>
   withTwin(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "n1", { ipv6: true });
     const bridge = network.status().interfaceName;
@@ -42,7 +42,7 @@ test("a network is named if the host answers no ARP request on its bridge", () =
       const facts = { sysctl: (key: string) => levels.get(key.split("/")[3])?.toString() };
       return arpFindings(facts, routedSubnets([network])).map(({ Advice }) => Advice.split(",")[0]);
     };
-    assert.deepEqual(advice(8, 8), [], "the network has no sandbox");
+    assert.deepEqual(advice(8, 8), [], "the network has no containers");
     await controller.createSandbox("box", { endpoints: [{ network }] });
     for (const harmless of [0, 1, 2, 3]) assert.deepEqual(advice(harmless, harmless), []);
     assert.deepEqual(advice(8, 1), ["sysctl -w net/ipv4/conf/all/arp_ignore=0"]);

@@ -18,7 +18,7 @@ const peers = [
   peer("d", { isUp: false }),
 ];
 
-test("the doctor names each relay, and tells a silent daemon from a silent host", () => {
+test("lists relays, and distinguishes an unresponsive daemon from an unreachable host", () => {
   assert.deepEqual(wireguardFindings([]), []);
   assert.deepEqual(
     wireguardFindings(peers).map(({ Level, Found }) => `${Level}: ${Found}`),
@@ -30,7 +30,7 @@ test("the doctor names each relay, and tells a silent daemon from a silent host"
   );
 });
 
-test("a way is silent only if neither the probes nor the kernel show that it works", () => {
+test("marks a path as silent only if neither probes nor the kernel show that it works", () => {
   const byRelay = peer("e", { relay: named("a"), isUp: false, heardFrom: endpoint });
   assert.deepEqual([...peers, byRelay].map(wayText), [
     "direct",
@@ -41,7 +41,7 @@ test("a way is silent only if neither the probes nor the kernel show that it wor
   ]);
 });
 
-test("a manager warns if its way to a second one needs a third one", () => {
+test("warns about quorum when one manager reaches another only through a third", () => {
   const manager = (name: string) => ({ ...named(name), role: "manager" }) as const;
   const warns = (node: PeerStatus["node"], relay: PeerStatus["relay"], isManager: boolean) =>
     wireguardFindings([peer("", { node, relay })], isManager).some(({ Found }) => Found.includes("quorum"));
@@ -51,7 +51,7 @@ test("a manager warns if its way to a second one needs a third one", () => {
   assert.ok(!warns(named("b"), manager("a"), true));
 });
 
-test("a worker that hears nobody learns that it may have been removed", () => {
+test("warns a worker with no reachable peers that it may have been removed", () => {
   const doubts = (some: readonly PeerStatus[], isManager = false) =>
     wireguardFindings(some, isManager).some(({ Found }) => Found.includes("removed"));
   assert.deepEqual(

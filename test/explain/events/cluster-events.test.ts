@@ -9,7 +9,7 @@ import { Services } from "../../../src/services/manager/services.ts";
 import { everythingOf } from "../../api/fake-service.ts";
 import { MemoryCluster } from "../../cluster/node/memory-cluster.ts";
 
-/** Returns a manager and a worker, and a function that runs some work and returns the history of the next seconds. */
+/** Creates a manager and a worker. `historyOf` runs some work and returns the events that follow. */
 async function twoHosts() {
   const told: string[] = [];
   const add = ({ Type, Action, Actor }: Parameters<EventLog["add"]>[0]) =>
@@ -28,7 +28,7 @@ async function twoHosts() {
   return { cluster, one, two, historyOf };
 }
 
-test("a manager tells of its leader, and of nodes, keys, services and tasks", async () => {
+test("a manager emits leader, node, key, service and task events", async () => {
   const { one, two, historyOf } = await twoHosts();
   const { manager } = one.node;
   const first = await historyOf(Promise.resolve());
@@ -58,7 +58,7 @@ test("a manager tells of its leader, and of nodes, keys, services and tasks", as
   assert.equal((await historyOf(manager.removeNode(node)))[0], "node remove host2");
 });
 
-test("a loss is one event, its report reaches the peer, and it ends with its reporter", async () => {
+test("a probe loss emits one event, is shared with the peer, and clears when its reporter is removed", async () => {
   const { one, two, historyOf } = await twoHosts();
   await historyOf(Promise.resolve());
   const peer = one.node.records.joined.node;
@@ -78,7 +78,7 @@ test("a loss is one event, its report reaches the peer, and it ends with its rep
   assert.deepEqual(troubleTable.list(one.node.manager.store), []);
 });
 
-/** Returns the events of a manager and a worker, and functions that add one and that read them all. */
+/** Creates event logs on a manager and a worker, with helpers to add and read events. */
 async function twoLogs() {
   const { cluster, one, two } = await twoHosts();
   const { clock } = one.node.manager;
@@ -102,7 +102,7 @@ async function twoLogs() {
 const namesOf = (events: readonly Event[]) =>
   events.map(({ Actor }) => `${Actor.Name} on ${Actor.Attributes.node}`);
 
-test("a manager merges the nodes' events by time, follows new ones, and lets no node speak for another", async () => {
+test("a manager merges node events by time, streams new ones, and overrides forged node names", async () => {
   const { cluster, own, other, happen, read, stop } = await twoLogs();
   await happen(other, "first");
   await happen(own, "second");
@@ -117,7 +117,7 @@ test("a manager merges the nodes' events by time, follows new ones, and lets no 
   ]);
 });
 
-test("a reader that resumes by an id misses no event of the same millisecond", async () => {
+test("resuming from an event ID misses no events from the same millisecond", async () => {
   const { cluster, own, other, happen, read } = await twoLogs();
   await Promise.all([happen(own, "a"), happen(other, "b,c")]);
   const events = await cluster.during(read({ until: "0s" }));
@@ -126,7 +126,7 @@ test("a reader that resumes by an id misses no event of the same millisecond", a
     assert.ok(namesOf(await cluster.during(read({ since: Id, until: "0s" }))).includes("c on host2"), Id);
 });
 
-test("a node that ignores the filters does not get past them", async () => {
+test("the manager applies filters even if a node ignores them", async () => {
   const { cluster, other, happen, read } = await twoLogs();
   const follow = other.events.follow.bind(other.events);
   other.events.follow = (query, reading) => follow({ ...query, filters: {} }, reading);
@@ -134,7 +134,7 @@ test("a node that ignores the filters does not get past them", async () => {
   assert.deepEqual(await cluster.during(read({ until: "0s", filters: { node: ["host1"] } })), []);
 });
 
-test("a host that joins again repeats no event", async () => {
+test("does not repeat events when a node rejoins", async () => {
   const { cluster, one, two, other, happen, read, stop } = await twoLogs();
   const reading = read({});
   await happen(other, "before");
@@ -148,7 +148,7 @@ test("a host that joins again repeats no event", async () => {
   assert.deepEqual(namesOf(await cluster.during(reading)), ["before on host2", "after on host2"]);
 });
 
-test("a reader that is behind holds the nodes back, and loses nothing", async () => {
+test("a slow reader applies backpressure to the nodes and loses no events", async () => {
   const { cluster, own, other, happen, stop } = await twoLogs();
   let batches = 0;
   cluster.exchanges.subscribe(({ operation, answer }) => {

@@ -32,7 +32,7 @@ const query = (facts: { since?: string; until?: string; filters?: Filters; signa
   ...facts,
 });
 
-suite("the event log", () => {
+suite("event log", () => {
   const opened = () => {
     const clock = new TestClock();
     return { clock, log: new EventLog(clock, "abc123") };
@@ -48,7 +48,7 @@ suite("the event log", () => {
     assert.deepEqual(await names, ["a", "b"]);
   });
 
-  test("continues after an event's id without gaps or repeated events", async () => {
+  test("resumes after an event ID without gaps or duplicates", async () => {
     const { log, clock } = opened();
     for (const name of ["a", "b", "c"]) log.add(network(name));
     const [first] = await allOf(log.follow(query({ since: "0", until: now(clock) })));
@@ -56,13 +56,13 @@ suite("the event log", () => {
     assert.deepEqual(await take(log.follow(query({ since: first.Id })), 2), ["b", "c"]);
   });
 
-  test("yields all events if the id is from an earlier run", async () => {
+  test("yields all events if the ID is from an earlier daemon run", async () => {
     const { log } = opened();
     log.add(network("a"));
     assert.deepEqual(await take(log.follow(query({ since: "ffff00.17" })), 1), ["a"]);
   });
 
-  test("has ids that cannot be mistaken for times", async () => {
+  test("generates IDs that cannot be mistaken for timestamps", async () => {
     const draws = [0x11, 0x99, 0xa9];
     const run = newRunId({ bytes: (length) => new Uint8Array(length).fill(draws.shift() ?? 0) });
     assert.equal(run, "a9a9a9a9a9a9");
@@ -71,7 +71,7 @@ suite("the event log", () => {
     assert.deepEqual(await take(log.follow(query({ since: `${run}.1` })), 1), ["b"]);
   });
 
-  test("yields the events after a time", async () => {
+  test("yields the events after a `since` timestamp", async () => {
     const { log, clock } = opened();
     log.add(network("a"));
     const between = new Date(clock.now()).toISOString();
@@ -79,7 +79,7 @@ suite("the event log", () => {
     assert.deepEqual(await take(log.follow(query({ since: between })), 1), ["b"]);
   });
 
-  test("ends at the time `until`, even without events", async () => {
+  test("ends the stream at `until`, even if no event arrives", async () => {
     const { log, clock } = opened();
     log.add(network("a"));
     const until = new Date(clock.now() + 50).toISOString();
@@ -90,7 +90,7 @@ suite("the event log", () => {
     assert.equal((await all).length, 1);
   });
 
-  test("ends when the signal fires", async () => {
+  test("ends the stream when the signal is aborted", async () => {
     const { log } = opened();
     const reader = new AbortController();
     const all = allOf(log.follow(query({ signal: reader.signal })));
@@ -121,7 +121,7 @@ suite("the event log", () => {
     assert.throws(() => log.follow(query({ filters: { colour: ["red"] } })), { code: "INVALID_OPTION" });
   });
 
-  test("throws EVENTS_LOST if events after the id are no longer kept", async () => {
+  test("throws EVENTS_LOST if events after the given ID have been evicted", async () => {
     const { log } = opened();
     for (let i = 0; i < 40_000; i++) log.add(network(String(i)));
     const [first] = await take(log.follow(query({ since: "0" })), 1);
@@ -130,18 +130,18 @@ suite("the event log", () => {
   });
 });
 
-/** Returns what the daemon logs about an event of the controller, and the event that clients get. */
+/** Returns the log entries and API events that a controller event produces. */
 function reported(event: ControllerEvent) {
   const logged: unknown[] = [];
   const events: NewEvent[] = [];
   const note = (level: string) => (facts: unknown, words: string) => logged.push([level, words, facts]);
-  // only the levels that are used
+  // Stub only the log levels that are used.
   const log = { warn: note("warn"), error: note("error") } as unknown as DaemonLog;
   reportControllerEvent(event, log, (one) => events.push(one));
   return { logged, events };
 }
 
-test("an address conflict is logged as a warning and becomes an event, with the other holders", () => {
+test("logs a warning and emits an event for an address conflict, with the conflicting MAC addresses", () => {
   const mac = parseMac("52:54:00:12:34:56");
   const what = "web on lan";
   const { logged, events } = reported({
@@ -162,7 +162,7 @@ test("an address conflict is logged as a warning and becomes an event, with the 
   ]);
 });
 
-test("a repair becomes an event that names at most ten objects, and a failed repair an error with another name", () => {
+test("lists at most ten objects in a repair event, and logs a failed repair as an error", () => {
   const what = Array.from({ length: 12 }, (_, i) => `c${i} on front: link deleted`);
   const [repaired] = reported({ event: "repaired", by: "nft", what }).events;
   assert.equal(repaired?.Actor.Name, `${what.slice(0, 10).join("; ")}; 2 more`);

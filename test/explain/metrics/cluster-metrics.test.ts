@@ -5,7 +5,7 @@ import { clusterMetrics } from "../../../src/explain/metrics/cluster-metrics.ts"
 import { Services } from "../../../src/services/manager/services.ts";
 import { MemoryCluster, type MemoryHost } from "../../cluster/node/memory-cluster.ts";
 
-test("each node has figures about itself, and a manager also about nodes and services", async () => {
+test("every node exports its own metrics, and managers add node and service metrics", async () => {
   const cluster = new MemoryCluster("metrics");
   const [one, two, three] = [await cluster.add(), await cluster.add(), await cluster.add()];
   const [from, to] = [one.node.questions.own, two.node.questions.own];

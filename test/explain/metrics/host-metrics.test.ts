@@ -3,7 +3,7 @@ import { DaemonMetrics, diagnose, hostMetrics } from "../../../src/explain/index
 import { containerTest, withCommand } from "../../containers/container-fixture.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 
-containerTest("the metrics and doctor list a job while it fails", async ({ world, registry, manager }) => {
+containerTest("metrics and doctor report a job while it is failing", async ({ world, registry, manager }) => {
   await manager.createContainer(withCommand("web"), { start: true });
   const { controller } = world;
   const jobs = testJobs();

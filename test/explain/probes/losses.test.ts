@@ -5,9 +5,9 @@ import { lossesOf } from "../../../src/explain/probes/losses.ts";
 import { isDaemonUp, lostChannels, type ProbeResults } from "../../../src/explain/probes/probe-results.ts";
 import type { Trouble } from "../../../src/explain/probes/records.ts";
 
-const [a, b] = ["a", "b"] as [Id, Id]; // nothing checks the ids here
+const [a, b] = ["a", "b"] as [Id, Id]; // IDs are not validated here
 
-test("the reports of two nodes give one loss for each direction that is known", () => {
+test("merges two nodes' reports into one loss per known direction", () => {
   const table: readonly (readonly [
     Trouble["direction"] | undefined,
     Trouble["direction"] | undefined,
@@ -35,7 +35,7 @@ test("the reports of two nodes give one loss for each direction that is known", 
   }
 });
 
-test("the direction of one channel does not hide the loss of another", () => {
+test("a directional loss on one channel does not mask a loss on another", () => {
   const troubles = [
     { peer: b, channel: "tunnel", direction: "out" },
     { peer: b, channel: "gossip UDP", direction: "unknown" },
@@ -51,14 +51,14 @@ const mute = { echo: "silent", gossipPing: "silent" } as const;
 const cut = { ...mute, tunnelTcp: "silent", gossipTcp: "silent" } as const;
 
 for (const [name, changes, isUp, lost] of [
-  ["all is well", {}, true, []],
-  ["a closed tunnel", { echo: "silent", tunnelTcp: "silent" }, true, ["tunnel"]],
+  ["a healthy peer", {}, true, []],
+  ["a blocked tunnel", { echo: "silent", tunnelTcp: "silent" }, true, ["tunnel"]],
   ["wrong checksums", { tunnelTcp: "silent" }, true, ["tunnel TCP"]],
   ["no ESP", { encryptedEcho: "silent" }, true, ["ESP"]],
   ["no UDP for gossip", { gossipPing: "silent" }, true, ["gossip UDP"]],
   ["a firewall that rejects gossip", { gossipTcp: "refused" }, true, ["gossip TCP"]],
-  ["a closed port of the manager", { manager: "silent" }, true, ["manager"]],
-  ["a closed port of etcd", { etcd: "silent" }, true, ["etcd"]],
+  ["a blocked manager port", { manager: "silent" }, true, ["manager"]],
+  ["a blocked etcd port", { etcd: "silent" }, true, ["etcd"]],
   ["a manager without a quorum", { manager: "refused" }, true, []],
   [
     "only the manager's port is open",
@@ -66,14 +66,14 @@ for (const [name, changes, isUp, lost] of [
     true,
     ["tunnel", "gossip UDP", "gossip TCP"],
   ],
-  ["only other nodes reach it", cut, true, ["tunnel", "gossip UDP", "gossip TCP"]],
-  ["gossip has given it up", { gossipPing: "silent", isAlive: false }, true, ["gossip UDP"]],
+  ["reachable only from other nodes", cut, true, ["tunnel", "gossip UDP", "gossip TCP"]],
+  ["declared dead by gossip", { gossipPing: "silent", isAlive: false }, true, ["gossip UDP"]],
   ["a host that is off", { ...cut, isAlive: false }, false, []],
   ["a daemon that was just killed", { ...cut, gossipTcp: "refused" }, false, []],
   ["a daemon that has just stalled", mute, true, []],
   ["a manager that hangs", { ...mute, manager: "accepted", isAlive: false }, false, []],
 ] as const)
-  test(`what the probes of a peer mean: ${name}`, () => {
+  test(`classifies probe results: ${name}`, () => {
     const results = { ...well, ...changes };
     assert.deepEqual([isDaemonUp(results), lostChannels(results)], [isUp, lost]);
   });

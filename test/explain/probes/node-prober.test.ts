@@ -6,7 +6,7 @@ import type { ProbeResults } from "../../../src/explain/probes/probe-results.ts"
 import { MemoryCluster } from "../../cluster/node/memory-cluster.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 
-/** Returns a cluster whose probes only pretend. `closed` has the directions in which the tunnel is lost, such as `host1>host2`. */
+/** Creates a cluster with fake probes. Add a direction such as `host1>host2` to `closed` to block it. */
 async function probingCluster(size: number) {
   const cluster = new MemoryCluster("probes", [probeFeature]);
   for (let count = 0; count < size; count++) await cluster.add();
@@ -50,7 +50,7 @@ async function probingCluster(size: number) {
   return { cluster, closed, sent, lossesAt };
 }
 
-test("a loss reaches the manager and both ends with its direction, and ends by itself", async () => {
+test("reports a loss and its direction on the manager and both ends, and clears it on recovery", async () => {
   const { cluster, closed, lossesAt } = await probingCluster(4);
   closed.add("host2>host3");
   await cluster.time.run(25_000);
@@ -64,7 +64,7 @@ test("a loss reaches the manager and both ends with its direction, and ends by i
   assert.deepEqual([1, 2, 3].map(lossesAt), [[], [], []]);
 });
 
-test("one lost probe is no loss, and the report of a node that is down does not count", async () => {
+test("ignores both a single lost probe and the reports of a node that is down", async () => {
   const { cluster, closed, sent, lossesAt } = await probingCluster(3);
   await cluster.time.run(1000);
   closed.add("host2>host3");
@@ -79,7 +79,7 @@ test("one lost probe is no loss, and the report of a node that is down does not 
   assert.deepEqual(lossesAt(1), []);
 });
 
-test("a node probes eight peers in each round, and all in turn", async () => {
+test("probes eight peers per round, rotating through all of them", async () => {
   const { cluster, sent } = await probingCluster(11);
   await cluster.time.run(1000);
   sent.length = 0;

@@ -13,7 +13,7 @@ needsKernel("vxlan");
 const voter: unknown = { state: "voter" };
 const managerAt = (last: number): NodeRecord => {
   const address = parseAddress(`192.0.2.${last}`);
-  const membership = voter as NodeRecord["membership"]; // the probes read no other field
+  const membership = voter as NodeRecord["membership"]; // partial stub
   return nodeRecord(idOf(last), {
     number: 256 * last + 1,
     address,
@@ -24,7 +24,7 @@ const managerAt = (last: number): NodeRecord => {
 };
 const [one, two] = [managerAt(1), managerAt(2)];
 
-/** Two managers that share an encrypted network. Nobody listens on their ports. */
+/** Runs `work` with two managers that share an encrypted network. Nothing listens on their ports. */
 async function withProbes(work: (hosts: readonly [Host, Host]) => Promise<void>): Promise<void> {
   await withNetns(2, async ([first, second]) => {
     first.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "eth0", "netns", second.path);
@@ -54,7 +54,7 @@ function hostIn(netns: TestNetns, own: NodeRecord, peer: NodeRecord) {
   const heard = new Set<string>();
   const onHeard = (id: string, { lacksManager }: { readonly lacksManager: boolean }) =>
     void heard.add(`${id} ${lacksManager}`);
-  const probes = netns.run(() => new PeerProbes(parts as ProbeParts, own, 4789, onHeard)); // they read no other field
+  const probes = netns.run(() => new PeerProbes(parts as ProbeParts, own, 4789, onHeard)); // partial stub
   const drop = (match: string) =>
     netns.exec(
       "nft",
@@ -63,7 +63,7 @@ function hostIn(netns: TestNetns, own: NodeRecord, peer: NodeRecord) {
   return { netns, node, probes, heard, drop };
 }
 
-test("a probe passes both tunnels and reaches the peer's ports, and the peer hears of it", () =>
+test("probes both tunnels and the peer's ports, and the peer records the probe", () =>
   withProbes(async ([first, second]) => {
     const { echo, encryptedEcho, ...others } = await first.probes.probe(two, true);
     assert.deepEqual([typeof echo, typeof encryptedEcho], ["number", "number"]);
@@ -75,7 +75,7 @@ test("a probe passes both tunnels and reaches the peer's ports, and the peer hea
     assert.doesNotMatch(first.netns.exec("ip", "link"), /probe/);
   }));
 
-test("each closed port silences its own probe, and etcd is tried only without a quorum", () =>
+test("a blocked port fails only its own probe, and etcd is probed only without a quorum", () =>
   withProbes(async ([first, second]) => {
     first.node.hasQuorum = false;
     second.drop("meta l4proto . th dport { tcp . 2378, udp . 4790 }");
@@ -90,7 +90,7 @@ test("each closed port silences its own probe, and etcd is tried only without a 
     );
   }));
 
-test("the probes of a host that is no node get no answer", () =>
+test("ignores probes from a host that is not a cluster node", () =>
   withProbes(async ([first, second]) => {
     second.node.records.nodes.shift();
     first.node.records.encrypted.clear();
@@ -98,7 +98,7 @@ test("the probes of a host that is no node get no answer", () =>
     assert.deepEqual([echo, encryptedEcho, second.heard.size], ["silent", undefined, 0]);
   }));
 
-test("a probe that is under way when its node leaves ends without an error", () =>
+test("an in-flight probe finishes without an error when the node leaves", () =>
   withProbes(async ([first, second]) => {
     second.drop("meta l4proto udp");
     const results = first.probes.probe(two, false);

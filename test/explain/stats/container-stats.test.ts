@@ -4,7 +4,7 @@ import { containerStats } from "../../../src/explain/stats/container-stats.ts";
 import { withNetns } from "../../netns-fixture.ts";
 import { sendFrom } from "../../packets/index.ts";
 
-test("a container's traffic is that of all its links but lo, and only a process gives it a usage", () =>
+test("sums traffic over all interfaces but lo, and reports CPU usage only if there is a process", () =>
   withNetns(2, async ([sender, receiver]) => {
     for (const netns of [sender, receiver])
       netns.exec("sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/default/disable_ipv6; ip link set lo up");
@@ -43,7 +43,7 @@ test("a container's traffic is that of all its links but lo, and only a process 
       registry: new Map([["host", { process: { identity: { pid: process.pid } } }]]),
       clock: { now: () => 0 },
     };
-    const stats = await containerStats(parts as Parameters<typeof containerStats>[0]); // it reads no other field
+    const stats = await containerStats(parts as Parameters<typeof containerStats>[0]); // partial stub
     assert.deepEqual(
       stats.slice(0, 3).map(({ Read: _, ...counters }) => counters),
       [

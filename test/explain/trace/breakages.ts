@@ -1,27 +1,28 @@
 import type { TraceCause } from "../../../src/api/index.ts";
 
 /**
- * The places of the lab. `a` on node1 and `b` on node2 share the overlay network `app`. On node1, `c` and `d` share the bridge network
- * `near`, `e` is on `far`, and `f` and `g` are on `apart`, which has enable_icc=false. `switch` connects the nodes, and is their gateway.
- * A container `h` on node1 is on the switch's own network, by macvlan.
+ * The lab's namespaces. `a` on node1 and `b` on node2 share the overlay network `app`. On node1, `c` and `d`
+ * share the bridge network `near`, `e` is on `far`, and `f` and `g` are on `apart`, which has
+ * enable_icc=false. `switch` connects the nodes and is their gateway. Container `h` on node1 is attached to
+ * the switch's network with macvlan.
  */
 export type PlaceName = "a" | "b" | "c" | "d" | "e" | "f" | "g" | "node1" | "node2" | "node3" | "switch";
 
-/** Shell commands by their places. They know the variables of TraceLab, such as $B4 for the IPv4 address of `b`. */
+/** Shell commands by namespace. They can use TraceLab variables, e.g. $B4 for the IPv4 address of `b`. */
 export type Commands = Readonly<Partial<Record<PlaceName, string>>>;
 
-/** Something that keeps a connection from working, with what a trace has to say. */
+/** A fault that breaks a connection, and the diagnosis that a trace must give. */
 export interface Breakage {
   readonly name: string;
   readonly break?: Commands;
-  /** What `weft drift --repair` and the removal of all rules and qdiscs do not undo. */
+  /** Extra cleanup, beyond `weft drift --repair` and removing all rules and qdiscs. */
   readonly mend?: Commands;
-  /** Programs that run meanwhile. Each prints a line when it is ready. */
+  /** Processes to run during the trace. Each prints a line when it is ready. */
   readonly run?: Commands;
-  /** The words after `weft trace`. */
+  /** The arguments to `weft trace`. */
   readonly trace: string;
   readonly cause: TraceCause;
-  /** The last hop's place, then the verdict and the advice. */
+  /** The expected output: the last hop's namespace, then the verdict and the advice. */
   readonly says: RegExp;
 }
 
@@ -32,7 +33,7 @@ const program = (text: string) => `node -e 'const net = require("net"); ${text}'
 const listen = (options: string) => program(`net.createServer().listen({ ${options} }, () => console.log())`);
 const dropAll = (link: string) => `tc qdisc add dev ${link} root pfifo limit 0`;
 
-/** The causes that are known from container networks. */
+/** Well-known causes of container networking failures. */
 export const catalogue: readonly Breakage[] = [
   {
     name: "no route in the source",
@@ -174,7 +175,7 @@ export const catalogue: readonly Breakage[] = [
   },
   {
     name: "no route to the node",
-    // The managers' connections keep their route.
+    // Keep TCP routable so that manager connections stay up.
     break: {
       node1: "ip rule add pref 2 to 198.18.0.2 unreachable; ip rule add pref 1 ipproto tcp lookup main",
     },
@@ -303,7 +304,7 @@ export const catalogue: readonly Breakage[] = [
   },
   {
     name: "a full conntrack table",
-    // The limit counts for each namespace. The kernel makes no room by dropping assured entries.
+    // The limit applies per namespace. The kernel never evicts assured entries when the table is full.
     break: {
       d: `${rule("input", "ct state new accept")}; seq $(cat /proc/sys/net/netfilter/nf_conntrack_max) | awk '{ print "-I -p udp -s 10.0.0." int($1 / 60000) " -d 10.0.1.1 --sport " 1 + $1 % 60000 " --dport 1 -t 600 -u SEEN_REPLY,ASSURED" }' | conntrack --load-file - || true`,
     },
@@ -332,7 +333,7 @@ export const catalogue: readonly Breakage[] = [
   },
 ];
 
-/** Neighbours of these causes, which a trace has to get right too. */
+/** Variations on the well-known causes, which a trace must also diagnose correctly. */
 export const neighbours: readonly Breakage[] = [
   {
     name: "only IPv6 is dropped",
@@ -508,7 +509,8 @@ export const neighbours: readonly Breakage[] = [
   },
   {
     name: "a qdisc on the uplink",
-    // It takes only this network's packets. With a round of the nodes' own probes, it would drop too many to be blamed.
+    // Match only this network's VNI. If the qdisc also dropped the node probes, the trace would see too many
+    // drops to blame it.
     break: {
       node1:
         "tc qdisc add dev eth0 root handle 1: htb; tc class add dev eth0 parent 1: classid 1:1 htb rate 1gbit quantum 1500; tc qdisc add dev eth0 parent 1:1 pfifo limit 0; tc filter add dev eth0 parent 1: protocol ip u32 match ip dport 4789 0xffff match u32 $((VNI << 8)) 0xffffff00 at 32 flowid 1:1",
@@ -619,7 +621,7 @@ const betweenNodes = new RegExp(
   `^a name, a sent, ${overTunnel}, b arrived, (b listener, )?b sent, ${backOverTunnel}, a arrived$`,
 );
 
-/** Connections that work, each with its hops: the place and the step. */
+/** Working connections and their expected hops, each written as `namespace step`. */
 export const workingWays: readonly { readonly trace: string; readonly steps: RegExp }[] = [
   ...[
     "b:7777",

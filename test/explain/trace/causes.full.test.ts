@@ -13,7 +13,7 @@ needsKernel("vxlan", "nftables bridge");
 
 const labTest = clusterTests();
 
-labTest("each cause is produced in a lab and named rightly", async (scene) => {
+labTest("diagnoses each injected fault correctly", async (scene) => {
   const lab = await TraceLab.create(scene);
   const isWanted = (name: string) => new RegExp(process.env.WEFT_CAUSES ?? "").test(name);
   const traces = new Map<string, Trace>();
@@ -36,7 +36,7 @@ labTest("each cause is produced in a lab and named rightly", async (scene) => {
   assert.deepEqual(wrong, []);
 });
 
-/** Writes the evidence for verdict.test.ts, without the rules that decide nothing. */
+/** Records the trace evidence for verdict.test.ts, keeping only drop and NAT rules. */
 function record(traces: ReadonlyMap<string, Trace>): void {
   const isDeciding = ({ verdict, text }: { verdict: string; text: string }) =>
     verdict === "drop" || /nat/i.test(text);

@@ -10,9 +10,9 @@ const labTest = clusterTests();
 const dropping = (node: TestNode, match: string) =>
   node.exec("nft", `table inet broken { chain in { type filter hook input priority 0; ${match} drop; }; }`);
 
-labTest("a trace and the nodes' probes follow ESP", async (scene) => {
+labTest("traces and node probes diagnose ESP failures", async (scene) => {
   const [one, two, three] = scene.nodes;
-  await three.ok("cluster", "leave", "--force"); // each node costs the emulator minutes
+  await three.ok("cluster", "leave", "--force"); // each emulated node adds minutes
   for (const node of [one, two]) await stopSelfRepair(scene, node);
   await one.ok("network", "create", "-d", "overlay", "--ipv6", "-o", "encrypted", "app");
   await until("node2 has the network", async () =>
@@ -51,7 +51,7 @@ labTest("a trace and the nodes' probes follow ESP", async (scene) => {
 
   await dropping(two, "meta l4proto esp");
   await expect(/node2 does not accept ESP from node1: the rule/);
-  await until("the probes name ESP", async () =>
+  await until("the probes report ESP loss", async () =>
     (await lostPorts()).includes("ESP, or 4790/udp inside it, from node1 to node2 is lost"),
   );
   await two.exec("nft", "delete table inet broken");

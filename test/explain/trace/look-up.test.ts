@@ -17,7 +17,7 @@ import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 const four = (name: string, ...data: readonly string[]) => ({ answers: aRecords(name, 1, ...data) });
 const six = (name: string): ResponseParts => ({ answers: [{ type: "AAAA", name, data: "fd00::1" }] });
 
-/** What the server says to a type and a name. It does not answer `mute`, and knows no other name. */
+/** Responses by query type and name. `mute` gets no response, and other names get NXDOMAIN. */
 const zone: Readonly<Record<string, ResponseParts>> = {
   "A db": four("db", "10.0.0.1", "10.0.0.2"),
   "A db.shop": four("db.shop", "10.0.0.3"),
@@ -38,7 +38,7 @@ function answer(query: Buffer): readonly Buffer[] {
   return name === "mute" ? [] : [stray, response];
 }
 
-/** Returns the result, the addresses and the other fields that are set. The clock moves only while a question waits. */
+/** Runs a lookup and summarizes the result. The fake clock advances only while a query is waiting. */
 async function lookUpIn(netns: TestNetns, folder: string, words: string): Promise<string> {
   let now = 0;
   const sleep = async (ms: number) => {
@@ -55,7 +55,7 @@ async function lookUpIn(netns: TestNetns, folder: string, words: string): Promis
     files: ["hosts", "resolv.conf"].map((name) => ({ target: `/etc/${name}`, source: join(folder, name) })),
   };
   const [name = "", option] = words.split(" ");
-  const found = await lookUp(parts as TraceParts, sandbox as Sandbox, name, option === "-6"); // it reads no other field
+  const found = await lookUp(parts as TraceParts, sandbox as Sandbox, name, option === "-6"); // partial stubs
   return [
     found.result,
     ...found.addresses,
@@ -69,7 +69,7 @@ async function lookUpIn(netns: TestNetns, folder: string, words: string): Promis
 const plain = "nameserver 127.0.0.53";
 const hosts = "10.1.0.1 Listed # db\nfd01::1 listed\n10.1.0.2 old\nfe80::1%eth0 old\n";
 
-test("a name is looked up as a program in the container would", () =>
+test("resolves names the same way as a process in the container", () =>
   withNetns(1, async ([netns]) => {
     netns.exec("ip", "link", "set", "lo", "up");
     const servers = await Promise.all([

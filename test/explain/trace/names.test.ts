@@ -14,7 +14,7 @@ const aimOf = (lookup: Partial<Lookup>, networks = ["app"]): Aim => ({
 interface Situation {
   readonly lookup?: Partial<Lookup>;
   readonly asker?: Partial<Asker>;
-  /** The networks of the source, and of a container `db`. `far` is a bridge network of another node. */
+  /** The networks of the source (`own`) and `db` (`theirs`). `far` is a bridge network on another node. */
   readonly own?: string[];
   readonly theirs?: readonly string[];
 }
@@ -41,7 +41,7 @@ const situations: readonly (readonly [Situation, RegExp])[] = [
 ];
 
 for (const [situation, expected] of situations)
-  test(`why a name is unknown: ${JSON.stringify(situation)}`, () => {
+  test(`explains why a name does not resolve: ${JSON.stringify(situation)}`, () => {
     const { lookup = {}, asker, own, theirs } = situation;
     const namesake = theirs && {
       text: "container db on node2",
@@ -51,7 +51,7 @@ for (const [situation, expected] of situations)
     assert.match(`${cause}: ${verdict} ${advice}`, expected);
   });
 
-test("the first hop says who has told the address", () => {
+test("the first hop shows how the name was resolved", () => {
   const addresses = [parseAddress("10.0.0.2")];
   const textOf = (aim: Aim) => nameHops(web, "db", aim).map(({ Step, Text }) => `${Step}: ${Text}`);
   assert.deepEqual(

@@ -9,12 +9,12 @@ needsKernel("vxlan", "nftables bridge");
 
 const labTest = clusterTests();
 const [rounds, pairsPerRound] = [125, 4];
-/** Most pairs could work, so that the breakages decide. */
+/** Favor pairs that normally connect, so that the injected faults determine the result. */
 const likelyPairs = ["a b", "b a", "a b", "b a", "c d", "d c", "node1 d", "c switch", "b switch"];
 const places: readonly PlaceName[] = ["a", "b", "c", "d", "e", "f", "g"];
 
 labTest(
-  "on 500 random pairs with random breakages, the verdict agrees with a real connection",
+  "the trace verdict matches a real connection for 500 random pairs with random faults",
   async (scene) => {
     const lab = await TraceLab.create(scene);
     const below = seededBelow(Number(process.env.WEFT_SEED ?? 1));
@@ -47,7 +47,7 @@ labTest(
         );
     };
     for (let round = 0; round < rounds; round++) {
-      // Two breakages of one place may exclude each other.
+      // Two faults in the same namespace may conflict.
       const [first, second] = [pick(breakages), pick(breakages)];
       const isApart = Object.keys(first.break ?? {}).every((place) => !(place in (second.break ?? {})));
       const chosen = isApart ? [first, second] : [first];
@@ -58,6 +58,6 @@ labTest(
     }
     console.log(Object.fromEntries(causes));
     assert.deepEqual(wrong, []);
-    assert.ok(causes.size > 12, "the breakages have hit few pairs");
+    assert.ok(causes.size > 12, "the faults produced too few distinct causes");
   },
 );

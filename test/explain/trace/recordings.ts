@@ -5,7 +5,7 @@ import { gunzipSync } from "node:zlib";
 import type { Evidence } from "../../../src/explain/trace/verdict/scene.ts";
 import { repositoryFolder } from "../../fixture-file.ts";
 
-/** What real kernels have told. `WEFT_RECORD_TRACES=1 npm run test:full -- trace/causes` records it anew. */
+/** Traces from real kernels. Regenerate with `WEFT_RECORD_TRACES=1 npm run test:full -- trace/causes`. */
 export const recorded: readonly { readonly name: string; readonly evidence: Evidence }[] = gunzipSync(
   readFileSync(join(repositoryFolder(), "test/fixtures/traces.jsonl.gz")),
 )
@@ -14,7 +14,7 @@ export const recorded: readonly { readonly name: string; readonly evidence: Evid
   .split("\n")
   .map((line) => JSON.parse(line));
 
-/** Returns a copy of one recording, which a test may change. */
+/** Returns a mutable copy of the named recording. */
 export function recordingOf(name: string): Evidence {
   return structuredClone(recorded.find((one) => one.name === name)?.evidence ?? assert.fail(name));
 }

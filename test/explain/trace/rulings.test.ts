@@ -6,7 +6,7 @@ import { judge } from "../../../src/explain/trace/verdict/verdict.ts";
 import { dbPolicy, policyScene } from "../../networks/policies/policy-scene.ts";
 import { recordingOf } from "./recordings.ts";
 
-test("each host names the rule for its own container, and the rule that would allow a denied probe", async () => {
+test("each host reports the policy rule for its container and suggests one to allow a denied probe", async () => {
   const { scene, apply, address, sandboxes } = await policyScene();
   await apply([
     dbPolicy,
@@ -66,7 +66,7 @@ test("each host names the rule for its own container, and the rule that would al
   );
 });
 
-test("a trace shows the ruling as a hop, or as its verdict if the kernel has dropped the probe", () => {
+test("a trace shows a policy decision as a hop, or as the verdict if the kernel dropped the probe", () => {
   const denial = { client: "c", server: "db", reason: "egress denied by out", advice: ["Allow it."] };
   const traceWith = (name: string, chain: string) => {
     const evidence = JSON.parse(JSON.stringify(recordingOf(name)), (key, value) =>

@@ -6,14 +6,14 @@ import type { ClusterScene, TestContainer, TestNode, TestPlace } from "../../clu
 import { until } from "../../e2e/until.ts";
 import type { Breakage, Commands, PlaceName } from "./breakages.ts";
 
-/** Removes what most breakages add. */
+/** Removes the firewall rules, qdiscs and neighbor entries that most injected faults add. */
 const removeAdditions = `
   for family in inet bridge netdev; do nft delete table $family broken; done
   for program in iptables ip6tables; do $program -F; $program -P INPUT ACCEPT; $program -P FORWARD ACCEPT; done
   for link in $(tc qdisc | grep -v ' 0: ' | cut -d' ' -f5); do tc qdisc del dev $link root; done
   ip neigh flush dev eth0 nud all; true`;
 
-/** A lab with the containers and networks that {@link PlaceName} describes. Its daemons repair nothing by themselves. */
+/** A lab with the containers and networks listed in {@link PlaceName}. Self-repair is disabled. */
 export class TraceLab {
   readonly nodes: ClusterScene["nodes"];
   readonly places: Readonly<Record<PlaceName, TestPlace>>;
@@ -89,7 +89,7 @@ export class TraceLab {
       "0s",
     );
     await service("idle", "--replicas", "0");
-    // One after the other: eight commands at once stall the daemons in an emulator.
+    // Run sequentially: eight concurrent commands stall the daemons under emulation.
     const a = await run(node1, "a", "app");
     const b = await run(node2, "b", "app");
     const c = await run(node1, "c", "near");
@@ -107,7 +107,10 @@ export class TraceLab {
 
   async untilConnected(): Promise<void> {
     const agent = await this.places.a.agent;
-    await until("a reaches b", async () => (await agent.unreached(this.#variables.B4 ?? "")) === undefined);
+    await until(
+      "container a can reach container b",
+      async () => (await agent.unreached(this.#variables.B4 ?? "")) === undefined,
+    );
   }
 
   /** Runs `weft trace` on the manager. */
@@ -122,7 +125,7 @@ export class TraceLab {
     return trace;
   }
 
-  /** Runs `work` while these things are broken. */
+  /** Injects the given faults, runs `work`, then reverts them. */
   async whileBroken<T>(breakages: readonly Breakage[], work: () => Promise<T>): Promise<T> {
     const programs = [];
     try {
@@ -168,7 +171,7 @@ export class TraceLab {
   }
 }
 
-/** Returns what a trace says, as {@link Breakage.says} has it. */
+/** Formats a trace as the string that {@link Breakage.says} is matched against. */
 export function wordsOf({ Hops, Verdict, Advice, OtherFindings }: Trace): string {
   return `${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`;
 }
@@ -177,7 +180,7 @@ function entriesOf(commands: Commands = {}): readonly (readonly [PlaceName, stri
   return Object.entries(commands) as [PlaceName, string][]; // the type allows no other keys
 }
 
-/** Restarts a daemon, so that it repairs nothing by itself. */
+/** Restarts a node's daemon with self-repair disabled. */
 export async function stopSelfRepair({ lab }: ClusterScene, node: TestNode): Promise<void> {
   writeFileSync(`/proc/${node.pid}/root/run/no-repair.json`, JSON.stringify({ "weft-self-repair": false }));
   await lab.ok("exec", node.name, "sh", "-c", "weft down && weft up --config /run/no-repair.json");

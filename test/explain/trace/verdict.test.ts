@@ -10,17 +10,17 @@ import { seededBelow } from "../../seeded-random.ts";
 import { catalogue, neighbours, workingWays } from "./breakages.ts";
 import { recorded, recordingOf } from "./recordings.ts";
 
-test("most causes have a recording; the others send no probe", () => {
+test("most failure causes have a recorded probe; the rest never send one", () => {
   assert.ok(recorded.length >= 70, String(recorded.length));
 });
 
 for (const { name, evidence } of recorded)
-  test(`the verdict on a recorded probe: ${name}`, () => {
+  test(`verdict for a recorded probe: ${name}`, () => {
     const { Reachable, Cause, Verdict, Advice, OtherFindings, Hops } = judge(evidence, false);
     const breakage = [...catalogue, ...neighbours].find((one) => one.name === name);
     assert.equal(Cause, breakage?.cause);
     assert.equal(Reachable, breakage === undefined);
-    // The count of the probes, the name and the proxy are added around the verdict.
+    // `judge` does not add the probe count or the name lookup and proxy hops, so ignore those.
     const says = new RegExp(breakage?.says.source.replace(/\.\*6 probes.*/, "") ?? "");
     assert.match(`${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`, says);
     const steps = workingWays
@@ -32,8 +32,8 @@ for (const { name, evidence } of recorded)
     );
   });
 
-// `npm test -- --update trace/verdict` writes the file anew. Read the difference in review.
-test("each recorded probe is told in the same words as before", () => {
+// Regenerate the golden file with `npm test -- --update trace/verdict` and review the diff.
+test("the output for each recorded probe matches the golden file", () => {
   const texts = recorded.map(({ name, evidence }) => {
     const { Reachable, Hops, Verdict, Advice, OtherFindings } = judge(evidence, false);
     const hops = Hops.slice(Reachable ? 0 : -2).map(
@@ -46,7 +46,7 @@ test("each recorded probe is told in the same words as before", () => {
   assert.equal(text, readFileSync(file, "utf8"));
 });
 
-test("without the report of another node, the verdict stays the same or says that it has not seen", () => {
+test("without the other nodes' reports, the cause is either unchanged or not-seen", () => {
   for (const { name, evidence } of recorded) {
     const [own, ...others] = evidence.nodes;
     const nodes = [
@@ -58,7 +58,7 @@ test("without the report of another node, the verdict stays the same or says tha
   }
 });
 
-test("a comparison with the plan that has not ended never counts as one that has found nothing", () => {
+test("an unfinished drift check is never treated as having found no drift", () => {
   for (const { name } of recorded) {
     const evidence = recordingOf(name);
     const whole = judge(evidence, false);
@@ -71,7 +71,7 @@ test("a comparison with the plan that has not ended never counts as one that has
   }
 });
 
-test("lost events never turn a failure into a success, and never blame a firewall that has dropped nothing", () => {
+test("lost trace events never turn a failure into a success or blame a firewall that dropped nothing", () => {
   const below = seededBelow(1);
   for (const { name, evidence } of recorded.filter((one) => one.evidence.protocol === "tcp"))
     for (let round = 0; round < 5; round++) {
@@ -84,11 +84,11 @@ test("lost events never turn a failure into a success, and never blame a firewal
     }
 });
 
-test("a proxy's server is traced from the node that has named it, whatever that node is called", () => {
+test("traces a proxy's backend from the node that reported it, even if it uses another node's name", () => {
   const evidence = recordingOf("a b:7777");
   const [source, target] = evidence.nodes;
   assert.ok(source && target?.report);
-  // The target's node claims that the probe has ended in a proxy of its host.
+  // The target node claims that the probe terminated at a proxy on its host.
   const [host, container] = target.report.places;
   assert.ok(host && container);
   const places = [{ ...container, container: "", sightings: [...host.sightings, ...container.sightings] }];

@@ -1,4 +1,5 @@
-// The recordings come from a kernel without ESP. So these tests change one in which the tunnel's packet gets lost between two nodes.
+// The recordings come from a kernel without ESP, so these tests modify a recording in which the tunnel packet
+// is lost between two nodes.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -42,7 +43,7 @@ const changes: readonly (readonly [sender: Partial<Place>, receiver: Partial<Pla
 ];
 
 for (const [at, [sender, receiver, expected]] of changes.entries())
-  test(`a lost packet of an encrypted network, ${at + 1}: ${expected.source}`, () => {
+  test(`diagnoses packet loss on an encrypted network, case ${at + 1}: ${expected.source}`, () => {
     const evidence = recordingOf("the underlay drops the tunnel");
     for (const [node, { sightings = [], counters = [] }] of [sender, receiver].entries()) {
       const host = evidence.nodes[node]?.report?.places[0] ?? assert.fail();
@@ -54,7 +55,7 @@ for (const [at, [sender, receiver, expected]] of changes.entries())
     assert.match(`${Cause}: ${Verdict}`, expected);
   });
 
-test("the verdict says why the other node was not seen", () => {
+test("the verdict explains why the remote node's report is missing", () => {
   const evidence = recordingOf("the underlay drops the tunnel");
   for (const [failure, needsManager, advice] of [
     ["it is down", false, /^`weft status` says how node2 is/],
@@ -70,7 +71,7 @@ test("the verdict says why the other node was not seen", () => {
   }
 });
 
-test("only a datagram that nothing answers may have met a server that is quiet", () => {
+test("hints that the server may be silent only for an unanswered UDP probe", () => {
   const evidence = recordingOf("a silent machine outside");
   for (const [protocol, errno, isHinted] of [
     ["udp", undefined, true],
@@ -82,7 +83,7 @@ test("only a datagram that nothing answers may have met a server that is quiet",
   }
 });
 
-test("a trace names the way of WireGuard, and says whether the nodes' own probes pass there", () => {
+test("a trace reports the WireGuard path and whether the nodes' path probes get through", () => {
   const rows = [
     [
       { isUp: false },

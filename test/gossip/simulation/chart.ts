@@ -6,7 +6,7 @@ const height = 360;
 const margin = { left: 56, right: 16, top: 40, bottom: 44 };
 const inner = { width: width - margin.left - margin.right, height: height - margin.top - margin.bottom };
 
-/** Draws the simulated spread of an update and Serf's model as an SVG. */
+/** Renders an SVG chart comparing simulated update propagation with Serf's model. */
 export function chart({ init, curve }: Figures): string {
   const last = (curve.length - 1) * curveStep;
   const x = (ms: number) => (margin.left + (ms / last) * inner.width).toFixed(1);

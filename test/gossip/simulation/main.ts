@@ -1,4 +1,4 @@
-// Runs weft's gossip for a whole cluster in this process, on virtual time:
+// Simulates a whole gossip cluster in one process, using virtual time:
 //   npm run simulate -- --nodes 1000 --loss 0.25 --seed 7
 //   --seconds 60, --delay 1-5 (ms), --duplicate 0.1, --profile wan, --encrypt
 //   --json for JSON, --svg FILE for a chart
@@ -31,19 +31,19 @@ function number(
 ): number {
   const value = Number(values[name]);
   if (values[name].trim() !== "" && value >= least && value <= most) return value;
-  throw new RangeError(`--${name} ${values[name]}: it takes a number from ${least} to ${most}`);
+  throw new RangeError(`--${name} ${values[name]}: expected a number from ${least} to ${most}`);
 }
 
 function profile(): SimulationInit["profile"] {
   if (values.profile === "lan" || values.profile === "wan" || values.profile === "local")
     return values.profile;
-  throw new RangeError(`--profile ${values.profile}: it takes lan, wan or local`);
+  throw new RangeError(`--profile ${values.profile}: expected lan, wan or local`);
 }
 
 function delay(): SimulationInit["delay"] {
   const [least = Number.NaN, most = least] = values.delay.split("-").map(Number);
   if (least >= 0 && most >= least) return [least, most];
-  throw new RangeError(`--delay ${values.delay}: it takes LEAST-MOST in ms`);
+  throw new RangeError(`--delay ${values.delay}: expected MIN-MAX in ms`);
 }
 
 const ms = (time: number | undefined) =>
@@ -61,9 +61,9 @@ function print(figures: Figures): void {
       `${`${share * 100} %`.padStart(18)}${ms(convergence[i]).padStart(15)}${published.padStart(15)}`,
     );
   }
-  console.log(`\nreached everybody          ${figures.complete} of ${figures.updates} updates`);
+  console.log(`\nreached all nodes          ${figures.complete} of ${figures.updates} updates`);
   console.log(
-    `sent                       ${(figures.bytesPerNodeSecond / 1000).toFixed(1)} kB and ${figures.packetsPerNodeSecond.toFixed(1)} packets per node and second`,
+    `sent                       ${(figures.bytesPerNodeSecond / 1000).toFixed(1)} kB and ${figures.packetsPerNodeSecond.toFixed(1)} packets per node per second`,
   );
   console.log(`false suspicions           ${figures.falseSuspicions}`);
   console.log(`false deaths               ${figures.falseDeaths}`);

@@ -10,17 +10,17 @@ import type {
   TransportEvents,
 } from "../../../src/gossip/transport/index.ts";
 
-/** Faults and delays of a {@link MemoryNetwork}. They may be changed at any time. */
+/** Packet loss, duplication and delay on a {@link MemoryNetwork}. Can be changed at any time. */
 export interface NetworkConditions {
-  /** Share of packets that are lost, 0 to 1. Streams lose as many segments, and send them again. */
+  /** Packet loss rate, from 0 to 1. Streams lose segments at the same rate and retransmit them. */
   loss: number;
-  /** Share of packets that arrive twice, 0 to 1. */
+  /** Packet duplication rate, from 0 to 1. */
   duplication: number;
-  /** Range of the random delay of each packet, in ms. Packets may overtake each other. */
+  /** Range of the random per-packet delay, in ms. Packets may be reordered. */
   delay: readonly [least: number, most: number];
 }
 
-/** What a node has sent. */
+/** Outbound traffic counters for one node. */
 export interface TrafficCounters {
   packetsSent: number;
   packetBytesSent: number;
@@ -30,18 +30,18 @@ export interface TrafficCounters {
 const faultless: NetworkConditions = { loss: 0, duplication: 0, delay: [1, 1] };
 
 /**
- * Time until TCP first repeats a SYN (RFC 6298 §2) and a segment (the minimum of Linux: include/net/tcp.h,
- * TCP_RTO_MIN), in ms.
+ * Initial TCP retransmission timeouts in ms, for a SYN (RFC 6298 §2) and for a data segment (Linux's
+ * TCP_RTO_MIN, include/net/tcp.h).
  */
 const synTimeout = 1000;
 const segmentTimeout = 200;
 
-/** A simulated network between nodes in one process. Without other conditions, each packet arrives after 1 ms. */
+/** A simulated network for nodes in one process. By default, every packet arrives after 1 ms. */
 export class MemoryNetwork {
   readonly timers: Timers;
   readonly conditions: NetworkConditions;
   readonly #random: Random;
-  /** By address, then by port. */
+  /** Keyed by address, then by port. */
   readonly #nodes = new Map<IpAddress, Map<number, MemoryTransport>>();
   #isBlocked: (from: SocketAddress, to: SocketAddress) => boolean = () => false;
 
@@ -51,7 +51,7 @@ export class MemoryNetwork {
     this.conditions = { ...faultless, ...conditions };
   }
 
-  /** Returns the transport of a new node at `socketAddress`. It replaces an earlier node there. */
+  /** Creates a transport at `socketAddress`, replacing any existing one. */
   transport(socketAddress: SocketAddress): Transport & { readonly traffic: TrafficCounters } {
     const transport = new MemoryTransport(this, socketAddress);
     const ports = this.#nodes.get(socketAddress.address) ?? new Map<number, MemoryTransport>();
@@ -60,12 +60,12 @@ export class MemoryNetwork {
     return transport;
   }
 
-  /** Partitions the network: from now on, traffic for which `isBlocked` returns true is dropped. */
+  /** Partitions the network by dropping all traffic for which `isBlocked` returns true. */
   partition(isBlocked: (from: SocketAddress, to: SocketAddress) => boolean): void {
     this.#isBlocked = isBlocked;
   }
 
-  /** Ends the partition. */
+  /** Removes the partition. */
   heal(): void {
     this.#isBlocked = () => false;
   }
@@ -74,14 +74,14 @@ export class MemoryNetwork {
     return this.#isBlocked(from, to);
   }
 
-  /** Carries a packet of a transport, which may be lost or duplicated. */
+  /** Sends a packet, subject to simulated loss and duplication. */
   sendPacket(from: SocketAddress, to: SocketAddress, packet: Buffer): void {
     if (this.#happens(this.conditions.loss) || this.#isBlocked(from, to)) return;
     this.#deliver(from, to, packet);
     if (this.#happens(this.conditions.duplication)) this.#deliver(from, to, packet);
   }
 
-  /** Returns how long a segment of a stream takes, in ms, including the time to repeat it when it is lost. */
+  /** Returns the delivery time of a stream segment in ms, including retransmissions. */
   segmentDelay(timeout = segmentTimeout): number {
     let delay = this.#delay();
     for (let wait = timeout; this.#happens(this.conditions.loss) && wait < 60_000; wait *= 2) delay += wait;
@@ -89,8 +89,8 @@ export class MemoryNetwork {
   }
 
   /**
-   * Connects a transport to the one at `to`. In a partitioned network `outcome` is never called, as if a firewall
-   * dropped the packets.
+   * Opens a stream to `to`. Across a partition, `outcome` is never called, as if a firewall dropped the
+   * packets.
    */
   connect(from: MemoryTransport, to: SocketAddress, outcome: DialOutcome): () => void {
     let isAbandoned = false;
@@ -182,7 +182,7 @@ class MemoryTransport implements Transport {
     else this.#events.stream(stream);
   }
 
-  /** Counts the bytes that the stream sends, and closes it together with the node. */
+  /** Counts the bytes sent on the stream and closes it when the transport closes. */
   track(stream: MemoryStream): void {
     this.#streams.add(stream);
     stream.onSent = (bytes) => {
@@ -200,8 +200,8 @@ class MemoryTransport implements Transport {
 }
 
 /**
- * One end of a simulated TCP connection. Data arrives late but in order. Data that would arrive during a partition is
- * lost.
+ * One end of a simulated TCP connection. Data is delayed but stays in order. Data due to arrive during a
+ * partition is lost.
  */
 class MemoryStream implements Stream {
   readonly remote: SocketAddress;
@@ -213,7 +213,7 @@ class MemoryStream implements Stream {
   readonly #local: SocketAddress;
   #events: StreamEvents | undefined;
   #isOpen = true;
-  /** When the last data arrives at the other end. Later data never arrives earlier. */
+  /** When the latest write reaches the peer. Later writes never overtake it. */
   #arrivesAt = 0;
 
   constructor(network: MemoryNetwork, local: SocketAddress, remote: SocketAddress) {

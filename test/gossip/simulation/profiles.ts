@@ -1,6 +1,6 @@
 import { type GossipProfile, lanProfile } from "../../../src/gossip/index.ts";
 
-/** For nodes in several data centres. */
+/** Timings for clusters that span data centers. */
 export const wanProfile: GossipProfile = {
   ...lanProfile,
   probeInterval: 5000,
@@ -13,7 +13,7 @@ export const wanProfile: GossipProfile = {
   tcpTimeout: 30_000,
 };
 
-/** For nodes on one machine. */
+/** Timings for nodes on a single machine. */
 export const localProfile: GossipProfile = {
   ...lanProfile,
   probeTimeout: 200,
@@ -26,5 +26,5 @@ export const localProfile: GossipProfile = {
   tcpTimeout: 1000,
 };
 
-/** The profiles by the names that Serf gives them. */
+/** Gossip profiles, keyed by their Serf names. */
 export const gossipProfiles = { lan: lanProfile, wan: wanProfile, local: localProfile } as const;

@@ -1,6 +1,6 @@
 /**
- * Returns the share of nodes that know an update after `ms`, by the formula of Serf's simulator page
- * (www.serf.io/docs/internals/simulator.html) for gossip to 3 nodes every 200 ms.
+ * Returns the fraction of nodes that an update reaches within `ms`, using the formula from Serf's simulator
+ * (www.serf.io/docs/internals/simulator.html) with a fanout of 3 and a 200 ms interval.
  */
 export function publishedShare(nodes: number, loss: number, ms: number): number {
   const rounds = Math.floor(ms / 200);
@@ -8,7 +8,10 @@ export function publishedShare(nodes: number, loss: number, ms: number): number 
   return 1 / (1 + (nodes + 1) * Math.exp(-contact * nodes * rounds));
 }
 
-/** Returns after how many ms a share of the nodes knows an update. The model never reaches 1; 0.9999 stands for it. */
+/**
+ * Returns the time in ms for an update to reach a fraction of the nodes. The model is asymptotic, so 1 is
+ * treated as 0.9999.
+ */
 export function publishedTime(nodes: number, loss: number, share: number): number {
   const wanted = Math.min(share, 0.9999);
   let ms = 0;

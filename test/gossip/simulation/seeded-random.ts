@@ -1,9 +1,6 @@
 import type { Random } from "../../../src/core/index.ts";
 
-/**
- * Returns random numbers that depend only on `seed`, an integer. The generator is mulberry32, which is in the public
- * domain.
- */
+/** Returns a deterministic PRNG (mulberry32, public domain) for an integer seed. */
 export function seededRandom(seed: number): Random {
   let state = seed | 0;
   const next = () => {

@@ -17,11 +17,11 @@ import { gossipProfiles } from "./profiles.ts";
 import { seededRandom } from "./seeded-random.ts";
 import { VirtualTimers } from "./virtual-timers.ts";
 
-/** Time of the first update, time between two updates in virtual ms, and their largest number. */
+/** The update schedule: start time and interval in virtual ms, and the maximum count. */
 const firstUpdate = 10_000;
 const updateGap = 5_000;
 const maxUpdates = 5;
-/** A node dies this long before the end of the simulation, in virtual ms. */
+/** One node is killed this long before the simulation ends, in virtual ms. */
 const deathBefore = 25_000;
 
 interface Node {
@@ -31,14 +31,14 @@ interface Node {
   meta: Uint8Array;
 }
 
-/** The spread of one event: when each other node learned of it, in ms after `startedAt`. */
+/** Propagation of one event: when each other node received it, in ms after `startedAt`. */
 interface Spread {
   readonly subject: string;
   readonly startedAt: number;
   readonly times: number[];
 }
 
-/** Runs weft's gossip for a whole cluster in this process, on virtual time. */
+/** Simulates a whole gossip cluster in one process, using virtual time. */
 export function simulate(init: SimulationInit): Figures {
   const started = performance.now();
   const simulation = new Simulation(init);
@@ -96,7 +96,7 @@ class Simulation {
     };
   }
 
-  /** Starts all nodes. They know each other from the start, because joining is not part of the measurement. */
+  /** Starts all nodes with a full member list, because joining is not being measured. */
   #start(): void {
     const { nodes, profile } = this.#init;
     const records = Array.from({ length: nodes }, (_, i) => recordOf(i));
@@ -143,7 +143,7 @@ class Simulation {
     else this.#falseDeaths++;
   }
 
-  /** Changes the meta of a random node, which then spreads to all nodes. */
+  /** Changes a random node's metadata and starts tracking its propagation. */
   #makeUpdate(turn: number): Spread {
     const node = this.#randomNode();
     this.#update = { subject: node.name, startedAt: this.#timers.monotonic(), times: [] };
@@ -155,7 +155,7 @@ class Simulation {
   #kill(): Spread {
     const node = this.#randomNode();
     this.#death = { subject: node.name, startedAt: this.#timers.monotonic(), times: [] };
-    void node.membership.close(); // resolves at once on a memory network
+    void node.membership.close(); // resolves immediately in memory
     return this.#death;
   }
 
@@ -181,7 +181,10 @@ function record(spread: Spread | undefined, { name }: Member, now: number): void
   if (spread?.subject === name) spread.times.push(now - spread.startedAt);
 }
 
-/** Returns the median time until this share of the other nodes knew an update. Undefined if most updates did not reach it. */
+/**
+ * Returns the median time for an update to reach the given fraction of the other nodes, or undefined if most
+ * updates never got that far.
+ */
 function timeOfShare(updates: readonly Spread[], share: number, others: number): number | undefined {
   const wanted = Math.ceil(share * others) - 1;
   const times = updates.map(({ times }) => times[wanted] ?? Number.POSITIVE_INFINITY);

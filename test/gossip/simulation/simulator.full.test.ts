@@ -1,4 +1,4 @@
-// Compares the speed of weft's gossip in the simulator with the model that Serf publishes.
+// Compares weft's simulated gossip convergence times with Serf's published model.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { chart } from "./chart.ts";
@@ -17,7 +17,7 @@ const init = (nodes: number, loss: number): SimulationInit => ({
   encrypt: false,
 });
 
-test("the published model gives the times of Serf's simulator page", () => {
+test("the model reproduces the times from Serf's online simulator", () => {
   const times = (nodes: number, loss: number, ...some: readonly number[]) =>
     some.map((share) => publishedTime(nodes, loss, share));
   assert.deepEqual(times(10, 0, 0.5, 0.9, 0.99, 1), [400, 800, 1000, 1600]);

@@ -6,7 +6,7 @@ import { randomBelow } from "../../../src/gossip/random.ts";
 import { seededRandom } from "./seeded-random.ts";
 import { VirtualTimers } from "./virtual-timers.ts";
 
-test("timers run in the order of their times, and timers of one time in the order in which they were set", () => {
+test("timers fire in deadline order, breaking ties by creation order", () => {
   fc.assert(
     fc.property(
       fc.array(fc.record({ delay: fc.nat(50), cancelled: fc.boolean() }), { maxLength: 100 }),
@@ -35,7 +35,7 @@ test("timers run in the order of their times, and timers of one time in the orde
   );
 });
 
-test("a timer may set another one, and time stops where the caller asks", () => {
+test("a timer can schedule another, and the clock advances only as far as requested", () => {
   const timers = new VirtualTimers();
   let runs = 0;
   const again = () => {
@@ -57,7 +57,7 @@ test("a timer may set another one, and time stops where the caller asks", () => 
   assert.equal(timers.monotonic(), 150);
 });
 
-test("a seed determines the random numbers, and they cover their whole range", () => {
+test("seeded random numbers are deterministic and cover the whole range", () => {
   const numbers = (seed: number) => {
     const random = seededRandom(seed);
     return Array.from({ length: 200 }, () => randomBelow(random, 6));
@@ -67,7 +67,7 @@ test("a seed determines the random numbers, and they cover their whole range", (
   assert.deepEqual([...new Set(numbers(7))].sort(), [0, 1, 2, 3, 4, 5]);
 });
 
-test("system timers run, and cancelled ones do not", async () => {
+test("system timers fire unless canceled", async () => {
   const ran: string[] = [];
   await new Promise<void>((resolve) => {
     systemTimers.after(1, () => ran.push("cancelled"))();

@@ -2,22 +2,22 @@ import type { Timers } from "../../../src/gossip/environment.ts";
 
 interface Timer {
   readonly dueAt: number;
-  /** Timers that are due at the same time run in the order in which they were set. */
+  /** Creation order, which breaks ties between timers with the same deadline. */
   readonly sequence: number;
-  /** Undefined after the timer ran or was cancelled. */
+  /** Undefined once the timer has fired or been canceled. */
   task: (() => void) | undefined;
 }
 
 /**
- * Simulated time, which passes only on request. Thousands of nodes can share it. A simulated minute takes only as long
- * as the work of its timers.
+ * A manually advanced clock that thousands of nodes can share. Simulating a minute takes only as long as
+ * running its timer callbacks.
  */
 export class VirtualTimers implements Timers {
   #now = 0;
   #nextSequence = 0;
-  /** Binary heap; the timer that is due next comes first. */
+  /** Binary min-heap ordered by deadline. */
   #heap: Timer[] = [];
-  /** Number of cancelled timers in the heap. */
+  /** Number of canceled timers still in the heap. */
   #cancelled = 0;
 
   monotonic(): number {
@@ -35,13 +35,16 @@ export class VirtualTimers implements Timers {
     };
   }
 
-  /** Advances the time by `ms` and runs every timer that becomes due. */
+  /** Advances the clock by `ms` and runs every timer that becomes due. */
   advance(ms: number): void {
     const until = this.#now + ms;
     while (this.runNext(until));
   }
 
-  /** Runs the next timer if it is due by `until`. Otherwise sets the time to `until`. Returns whether a timer ran. */
+  /**
+   * Runs the next timer if it is due by `until`, and otherwise advances the clock to `until`. Returns whether
+   * a timer ran.
+   */
   runNext(until: number): boolean {
     const next = this.#heap[0];
     if (next === undefined || next.dueAt > until) {
@@ -52,9 +55,7 @@ export class VirtualTimers implements Timers {
     return true;
   }
 
-  /**
-   * Runs timers until `isDone` returns true, for at most `ms`. Checks `isDone` after each timer. Returns its last result.
-   */
+  /** Runs timers one at a time until `isDone` returns true. Returns false if `ms` elapses first. */
   advanceUntil(isDone: () => boolean, ms: number): boolean {
     const until = this.#now + ms;
     while (!isDone()) if (!this.runNext(until)) return isDone();
@@ -70,7 +71,7 @@ export class VirtualTimers implements Timers {
     else task();
   }
 
-  /** Removes cancelled timers. Most are cancelled long before they are due, and would otherwise fill the heap. */
+  /** Compacts the heap. Most timers are canceled long before they are due and would pile up. */
   #removeCancelled(): void {
     const kept = this.#heap.filter(({ task }) => task !== undefined);
     this.#heap = kept.sort((a, b) => (before(a, b) ? -1 : 1)); // a sorted array is a valid heap
@@ -110,7 +111,7 @@ export class VirtualTimers implements Timers {
   }
 }
 
-/** The heap is not cleaned up while it has fewer cancelled timers. */
+/** The heap is only compacted once it holds more canceled timers than this. */
 const maxCancelled = 1024;
 
 function before(a: Timer, b: Timer): boolean {

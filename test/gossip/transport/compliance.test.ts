@@ -1,4 +1,4 @@
-// Runs the same tests on each transport: the memory network, sockets, and sockets in another network namespace.
+// Runs the same tests against each transport: in-memory, sockets, and sockets in another namespace.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -18,7 +18,7 @@ import { seededRandom } from "../simulation/seeded-random.ts";
 import { VirtualTimers } from "../simulation/virtual-timers.ts";
 import { socketsWithin } from "./sockets-within.ts";
 
-/** Two transports that reach each other. `pass` lets some time pass for them. */
+/** Two transports that can reach each other. `pass` lets a little time elapse. */
 interface Pair {
   readonly a: Transport;
   readonly b: Transport;
@@ -67,13 +67,13 @@ const transports = [
 
 async function until(pass: () => Promise<void>, what: string, isSo: () => boolean): Promise<void> {
   for (let i = 0; !isSo(); i++) {
-    if (i > 2000) throw new Error(`not so: ${what}`);
+    if (i > 2000) throw new Error(`timed out: ${what}`);
     await pass();
   }
 }
 
 for (const [name, withPair] of transports) {
-  test(`${name}: packets arrive with their source, and none arrives after close`, () =>
+  test(`${name}: delivers packets with their source address, and none after close`, () =>
     withPair(async ({ a, b, pass }) => {
       const got: string[] = [];
       b.start({
@@ -83,7 +83,7 @@ for (const [name, withPair] of transports) {
       a.start({ packet: () => {}, stream: () => {} });
       a.send({ ...b.socketAddress, port: 0 }, Buffer.from("the answer to a packet from port 0"));
       a.send(b.socketAddress, Buffer.from("hello"));
-      await until(pass, "it arrives", () => got.length > 0);
+      await until(pass, "the packet arrives", () => got.length > 0);
       assert.deepEqual(got, [`hello ${a.socketAddress.address} true`]);
       await b.close();
       a.send(b.socketAddress, Buffer.from("nobody"));
@@ -92,7 +92,7 @@ for (const [name, withPair] of transports) {
       assert.equal(got.length, 1);
     }));
 
-  test(`${name}: a stream carries data both ways and reports its end`, () =>
+  test(`${name}: a stream carries data in both directions and reports when it closes`, () =>
     withPair(async ({ a, b, pass }) => {
       const heard = { near: "", far: "", nearClosed: false, farClosed: false };
       b.start({
@@ -126,23 +126,23 @@ for (const [name, withPair] of transports) {
           stream.write(Buffer.alloc(100_000, "y"));
         },
       });
-      await until(pass, "the answer is there and the stream closed", () => heard.nearClosed);
+      await until(pass, "the reply arrives and the stream closes", () => heard.nearClosed);
       assert.equal(heard.far, "x".repeat(100_000) + "y".repeat(100_000));
       assert.equal(heard.near, "answer");
       await Promise.all([a.close(), b.close()]);
     }));
 
-  test(`${name}: dial reports a failure once, and not before it has returned`, () =>
+  test(`${name}: dial reports a failure exactly once, asynchronously`, () =>
     withPair(async ({ a, b, nowhere, pass }) => {
       const failures: string[] = [];
       let returned = false;
       const outcome = {
-        opened: () => assert.fail("nobody is there"),
+        opened: () => assert.fail("unexpected connection"),
         failed: (why: string) => failures.push(`${returned} ${why}`),
       };
       a.dial(nowhere, outcome);
       returned = true;
-      await until(pass, "it fails", () => failures.length > 0);
+      await until(pass, "the dial fails", () => failures.length > 0);
       a.dial(nowhere, outcome)();
       for (let i = 0; i < 5; i++) await pass();
       assert.equal(failures.length, 1);
@@ -150,7 +150,7 @@ for (const [name, withPair] of transports) {
       await Promise.all([a.close(), b.close()]);
     }));
 
-  test(`${name}: close ends open streams and may be called twice`, () =>
+  test(`${name}: close terminates open streams and is idempotent`, () =>
     withPair(async ({ a, b, pass }) => {
       const streams: Stream[] = [];
       let closed = 0;
@@ -166,34 +166,34 @@ for (const [name, withPair] of transports) {
         failed: (why) => assert.fail(why),
         opened: (stream) => stream.listen(events),
       });
-      await until(pass, "it is accepted", () => streams.length > 0);
+      await until(pass, "the stream is accepted", () => streams.length > 0);
       await b.close();
       await b.close();
-      await until(pass, "the other end hears of it", () => closed === 1);
+      await until(pass, "the peer sees the close", () => closed === 1);
       await a.close();
     }));
 }
 
-test("close ends connections that are not open yet", async () => {
+test("close aborts pending connections", async () => {
   await withNetns(["host"], async ({ host }) => {
     host.exec("ip", "link", "set", "lo", "up");
     host.exec("ip", "link", "add", "hole", "type", "veth", "peer", "name", "end");
-    host.exec("ip", "link", "set", "end", "up"); // this end answers no ARP request
+    host.exec("ip", "link", "set", "end", "up"); // never replies to ARP
     host.exec("ip", "address", "add", "192.0.2.1/24", "dev", "hole");
     host.exec("ip", "link", "set", "hole", "up");
     const sockets = socketsWithin((inside) => host.run(inside));
     const transport = await openSocketTransport({ bind: { address: loopback, port: 0 }, sockets });
     const outcome = {
-      opened: () => assert.fail("nobody is there"),
-      failed: () => assert.fail("it was given up"),
+      opened: () => assert.fail("unexpected connection"),
+      failed: () => assert.fail("callback after close"),
     };
     transport.dial({ address: parseAddress("192.0.2.9"), port: 7946 }, outcome);
     await delay(20);
-    await transport.close(); // withNetns fails if a socket is left
+    await transport.close(); // withNetns fails on leaked sockets
   });
 });
 
-test("a foreign address and a port in use are refused, and no socket stays open", async () => {
+test("rejects a non-local address or a port in use without leaking a socket", async () => {
   const refused = (error: unknown) => isWeftError(error, "GOSSIP_UNREACHABLE");
   const first = await openSocketTransport({ bind: { address: loopback, port: 0 } });
   await assert.rejects(openSocketTransport({ bind: first.socketAddress }), refused);
@@ -204,7 +204,7 @@ test("a foreign address and a port in use are refused, and no socket stays open"
   await assert.rejects(openSocketTransport({ bind: foreign }), refused);
 });
 
-test("the memory network loses, duplicates and delays packets as configured, and repeats that for a seed", () => {
+test("the in-memory network drops, duplicates and delays packets as configured, reproducibly per seed", () => {
   const run = (seed: number) => {
     const timers = new VirtualTimers();
     const network = new MemoryNetwork(timers, seededRandom(seed), {
@@ -233,10 +233,10 @@ test("the memory network loses, duplicates and delays packets as configured, and
   assert.ok(got.some((value, i) => value < (got[i - 1] ?? 0)));
 });
 
-test("a connection that is given up is reset, so the kernel keeps nothing that the peer has not read", async () => {
+test("aborting a connection resets it, so the kernel discards unsent data", async () => {
   const server = createServer().listen(0, loopback);
   await once(server, "listening");
-  const { port } = server.address() as AddressInfo; // it listens on TCP
+  const { port } = server.address() as AddressInfo; // a TCP listener
   const transport = await openSocketTransport({ bind: { address: loopback, port: 0 } });
   const accepted = once(server, "connection");
   const giveUp = await new Promise<() => void>((resolve, failed) => {

@@ -4,12 +4,12 @@ import { familyOf } from "../../../src/core/index.ts";
 import { processSockets, type SocketSource } from "../../../src/gossip/transport/sockets.ts";
 
 /**
- * Opens sockets in the network namespace that `enter` switches to. A socket stays in the namespace in which it was
- * created.
+ * Opens sockets in the network namespace that `enter` switches to. A socket stays in the namespace where it
+ * was created.
  *
- * Node creates a socket at once, and so inside `enter`, only if it need not wait for a name lookup. Therefore lookups
- * answer synchronously here, and the TCP server listens on all addresses. It closes connections to any other address
- * than the requested one.
+ * Node only creates a socket synchronously, and thus inside `enter`, if it doesn't have to wait for a DNS
+ * lookup. So lookups here complete synchronously, and the TCP server listens on the wildcard address and
+ * closes connections to any address but the requested one.
  */
 export function socketsWithin(enter: <T>(work: () => T) => T): SocketSource {
   return {
@@ -28,7 +28,7 @@ export function socketsWithin(enter: <T>(work: () => T) => T): SocketSource {
     connect: ({ address, port }) =>
       enter(() =>
         connect({
-          host: "peer", // a name, because Node connects to an address only after `enter` has returned
+          host: "peer", // with an IP address, Node would connect only after `enter` returns
           port,
           family: familyOf(address),
           noDelay: true,

@@ -4,7 +4,7 @@ import { fullName, parseImageName, registryOf, shortName } from "../../../src/im
 
 const digest = `sha256:${"0".repeat(64)}`;
 
-test("each spelling of an image has one full name and one short name", () => {
+test("normalizes image references to a canonical full name and short name", () => {
   for (const [text, full, short = full] of [
     ["nginx", "docker.io/library/nginx:latest", "nginx:latest"],
     ["index.docker.io/nginx:1.27-Alpine", "docker.io/library/nginx:1.27-Alpine", "nginx:1.27-Alpine"],
@@ -19,7 +19,7 @@ test("each spelling of an image has one full name and one short name", () => {
     assert.deepEqual([fullName(parseImageName(text)), shortName(full)], [full, short]);
 });
 
-test("a text that is no image's name is refused, so it reaches neither a path nor an option of skopeo", () => {
+test("rejects invalid image names so they cannot inject paths or skopeo options", () => {
   for (const text of [
     "",
     "Nginx",
@@ -38,7 +38,7 @@ test("a text that is no image's name is refused, so it reaches neither a path no
     assert.throws(() => parseImageName(text), { code: "INVALID_NAME" }, text);
 });
 
-test("a registry may be written as a URL", () => {
+test("accepts a URL as a registry name", () => {
   assert.deepEqual(["https://index.docker.io/v1/", "http://Node1:5000/", "ghcr.io"].map(registryOf), [
     "docker.io",
     "node1:5000",

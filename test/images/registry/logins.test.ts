@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { findLogin, forgetLogin, saveLogin } from "../../../src/images/index.ts";
 
-test("weft's own login comes before Docker's, and Docker's before Podman's", (t) => {
+test("prefers weft's credentials, then Docker's, then Podman's", (t) => {
   const HOME = mkdtempSync(join(tmpdir(), "weft-home-"));
   t.after(() => rmSync(HOME, { recursive: true }));
   const variables = { HOME, XDG_RUNTIME_DIR: join(HOME, "run") };

@@ -12,7 +12,7 @@ function compare(a: Position, b: Position): number {
 
 describe("layoutOf", () => {
   for (const family of [4, 6] as const satisfies readonly Family[]) {
-    it(`gives each IPv${family} address of a prefix its own position`, () => {
+    it(`maps each IPv${family} address in a prefix to a unique position`, () => {
       const pair = anyPrefix(family).chain((prefix) => fc.tuple(fc.constant(prefix), addressIn(prefix)));
       fc.assert(
         fc.property(pair, ([prefix, address]) => {
@@ -26,7 +26,7 @@ describe("layoutOf", () => {
       );
     });
 
-    it(`knows the positions of the first and the last IPv${family} address`, () => {
+    it(`maps the first and last positions to the first and last IPv${family} addresses`, () => {
       fc.assert(
         fc.property(anyPrefix(family), (prefix) => {
           const layout = layoutOf(prefix);

@@ -5,7 +5,7 @@ import { parseAddressPools, uniqueLocalPool } from "../../../src/ipam/index.ts";
 import { refusal } from "../refusal.ts";
 
 describe("parseAddressPools", () => {
-  it("sorts the blocks, separates the families, and drops blocks within other blocks", () => {
+  it("sorts pools, groups them by address family and drops nested ones", () => {
     const pools = parseAddressPools([
       { base: "10.20.0.0/16", size: 24 },
       { base: "fd00:2::/48", size: 64 },
@@ -56,7 +56,7 @@ describe("parseAddressPools", () => {
     ],
   ] as const;
   for (const [entry, message] of refused) {
-    it(`refuses ${entry.base} of size ${entry.size}`, () => {
+    it(`rejects ${entry.base} with size ${entry.size}`, () => {
       const entries = [{ base: "192.168.0.0/16", size: 24 }, entry];
       assert.throws(() => parseAddressPools(entries), refusal("INVALID_POOL", message));
     });
@@ -64,7 +64,7 @@ describe("parseAddressPools", () => {
 });
 
 describe("uniqueLocalPool", () => {
-  it("is fd followed by the low 40 bits of the hash's first 8 bytes, divided into /64", () => {
+  it("derives a ULA /48 from 40 bits of the host ID's hash, split into /64 subnets", () => {
     const hash = createHash("sha256").update("host-1").digest("hex");
     const digits = `fd${hash.slice(6, 16)}`;
     const groups = [digits.slice(0, 4), digits.slice(4, 8), digits.slice(8, 12)];

@@ -8,7 +8,7 @@ import { builtin, request, take, takeAll } from "./builtin-fixture.ts";
 
 testIpamDriver("BuiltinAllocator", async () => asIpamDriver(builtin()));
 
-describe("addresses of the builtin allocator", () => {
+describe("built-in allocator: addresses", () => {
   const small = [
     ["10.0.0.0/30", ["10.0.0.1/30", "10.0.0.2/30"]],
     ["10.0.0.0/31", ["10.0.0.0/31", "10.0.0.1/31"]],
@@ -18,14 +18,14 @@ describe("addresses of the builtin allocator", () => {
     ["fd00::5/128", ["fd00::5/128"]],
   ] as const;
   for (const [pool, addresses] of small) {
-    it(`are ${addresses.join(", ")} in ${pool}`, () => {
+    it(`allocates ${addresses.join(", ")} in ${pool}`, () => {
       const allocator = builtin();
       const { poolId } = allocator.requestPool(request({ pool }));
       assert.deepEqual(takeAll(allocator, poolId), addresses);
     });
   }
 
-  it("are the lowest free ones, and are reused at once", () => {
+  it("allocates the lowest free address and reuses released ones immediately", () => {
     const allocator = builtin();
     const { poolId } = allocator.requestPool(request({ pool: "10.0.0.0/24" }));
     assert.equal(take(allocator, poolId), "10.0.0.1/24");
@@ -36,7 +36,7 @@ describe("addresses of the builtin allocator", () => {
     assert.equal(take(allocator, poolId), "10.0.0.4/24");
   });
 
-  it("are consecutive with the serial option, and start over at the end", () => {
+  it("allocates sequentially and wraps around with the serial option", () => {
     const allocator = builtin();
     const { poolId } = allocator.requestPool(request({ pool: "10.0.0.0/29" }));
     const serial = { [serialOption]: "true" };
@@ -51,7 +51,7 @@ describe("addresses of the builtin allocator", () => {
     assert.throws(next, refusal("NO_AVAILABLE_ADDRESSES", "no available addresses on this pool"));
   });
 
-  it("range from a sub-pool's first to its last, with the prefix length of the pool", () => {
+  it("allocates every address in a sub-pool, using the parent pool's prefix length", () => {
     const allocator = builtin();
     const { poolId } = allocator.requestPool(request({ pool: "172.28.0.0/16", subPool: "172.28.30.0/24" }));
     const addresses = takeAll(allocator, poolId);
@@ -65,7 +65,7 @@ describe("addresses of the builtin allocator", () => {
     );
   });
 
-  it("are shared by the sub-pools of one pool", () => {
+  it("shares allocation state between sub-pools of the same pool", () => {
     const allocator = builtin();
     const first = allocator.requestPool(request({ pool: "10.0.0.0/16", subPool: "10.0.1.0/24" })).poolId;
     const second = allocator.requestPool(request({ pool: "10.0.0.0/16", subPool: "10.0.1.0/25" })).poolId;
@@ -80,7 +80,7 @@ describe("addresses of the builtin allocator", () => {
     ["10.0.0.255", "ADDRESS_IN_USE", "Address already in use"],
   ] as const;
   for (const [text, code, message] of refused) {
-    it(`in 10.0.0.0/24 cannot be ${text}: ${message}`, () => {
+    it(`rejects ${text} in 10.0.0.0/24: ${message}`, () => {
       const allocator = builtin();
       const { poolId } = allocator.requestPool(request({ pool: "10.0.0.0/24" }));
       const wanted = { address: parseAddress(text), options: {} };
@@ -88,7 +88,7 @@ describe("addresses of the builtin allocator", () => {
     });
   }
 
-  it("stay reserved after a release, and a free one may be released", () => {
+  it("treats releasing a reserved or unallocated address as a no-op", () => {
     const allocator = builtin();
     const { poolId } = allocator.requestPool(request({ pool: "10.0.0.0/30" }));
     for (const text of ["10.0.0.0", "10.0.0.1", "10.0.0.3"])
@@ -107,7 +107,7 @@ describe("addresses of the builtin allocator", () => {
     ["fd00::/79", "fd00::1/79", "fd00::2/79", "fd00::1:ffff:ffff:ffff", 2n ** 49n],
     ["fd00::/80", "fd00::1/80", "fd00::2/80", "fd00::ffff:ffff:ffff", 2n ** 48n],
   ] as const) {
-    it(`work in a pool as large as ${pool}`, () => {
+    it(`handles a pool as large as ${pool}`, () => {
       const allocator = builtin();
       const { poolId } = allocator.requestPool(request({ pool }));
       assert.equal(take(allocator, poolId), first);
@@ -121,7 +121,7 @@ describe("addresses of the builtin allocator", () => {
     });
   }
 
-  it("in an IPv6 sub-pool are found across several regions", () => {
+  it("allocates from an IPv6 sub-pool that spans several bitmap regions", () => {
     const allocator = builtin();
     const subPool = "fd00:0:0:8000::/49";
     const { poolId } = allocator.requestPool(request({ pool: "fd00::/32", subPool }));
@@ -132,7 +132,7 @@ describe("addresses of the builtin allocator", () => {
     assert.deepEqual(allocator.poolStatus(poolId), { inUse: 4n, available: 2n ** 79n - 2n });
   });
 
-  it("need little time and memory: 1,000,000 in a /8", () => {
+  it("tracks 1,000,000 addresses in a /8 in under 10 kB", () => {
     const allocator = builtin();
     const { poolId } = allocator.requestPool(request({ pool: "10.0.0.0/8" }));
     for (let i = 0; i < 1_000_000; i++) take(allocator, poolId);

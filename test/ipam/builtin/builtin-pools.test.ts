@@ -6,8 +6,8 @@ import { BuiltinAllocator, type PoolRequest, uniqueLocalPool } from "../../../sr
 import { refusal } from "../refusal.ts";
 import { builtin, request, take } from "./builtin-fixture.ts";
 
-describe("pools that the builtin allocator chooses", () => {
-  it("are Docker's 31 default subnets, lowest first", () => {
+describe("built-in allocator: automatic pool selection", () => {
+  it("allocates Docker's 31 default subnets, lowest first", () => {
     const allocator = builtin();
     const pools = Array.from({ length: 31 }, () => allocator.requestPool(request()).pool);
     const expected = [
@@ -26,19 +26,19 @@ describe("pools that the builtin allocator chooses", () => {
     assert.equal(allocator.requestPool(request()).pool, "172.20.0.0/16");
   });
 
-  it("are /24 subnets of 10.0.0.0/8 in the global address space", () => {
+  it("allocates /24 subnets of 10.0.0.0/8 in the global address space", () => {
     const allocator = builtin();
     const global = request({ addressSpace: "GlobalDefault" });
     assert.equal(allocator.requestPool(global).poolId, "GlobalDefault/10.0.0.0/24");
     assert.equal(allocator.requestPool(global).poolId, "GlobalDefault/10.0.1.0/24");
   });
 
-  it("come from the host's unique local /48 for IPv6", () => {
+  it("allocates IPv6 pools from the host's unique local /48", () => {
     const { pool } = builtin().requestPool(request({ family: 6 }));
     assert.equal(pool, uniqueLocalPool("host-1").base.replace("/48", "/64"));
   });
 
-  it("overlap neither excluded prefixes nor static pools", () => {
+  it("avoids excluded prefixes and static pools", () => {
     const allocator = builtin();
     const exclude = [parsePrefix("172.17.4.0/24"), parsePrefix("172.19.0.0/16"), parsePrefix("fd00::/8")];
     allocator.requestPool(request({ pool: "172.18.7.0/28" }));
@@ -46,7 +46,7 @@ describe("pools that the builtin allocator chooses", () => {
     assert.ok(!overlaps(allocator.requestPool(request()).pool, parsePrefix("172.18.0.0/16")));
   });
 
-  it("are refused with the host's subnets that leave no room", () => {
+  it("lists the conflicting host subnets when no pool is available", () => {
     const exclude = ["10.0.0.0/8", "192.168.0.0/16", "172.16.0.0/12", "fd00::/8"].map(parsePrefix);
     assert.throws(
       () => builtin().requestPool(request({ exclude })),
@@ -64,12 +64,12 @@ describe("pools that the builtin allocator chooses", () => {
     [{ pool: "::/72" }, uniqueLocalPool("host-1").base.replace("/48", "/72")],
   ] as const;
   for (const [init, pool] of sized) {
-    it(`have the size requested by ${init.pool}`, () => {
+    it(`honors the prefix length requested by ${init.pool}`, () => {
       assert.equal(builtin().requestPool(request(init)).pool, pool);
     });
   }
 
-  it("come from the configured blocks of each family", () => {
+  it("uses the configured address pools for each family", () => {
     const allocator = new BuiltinAllocator({
       hostId: "host-1",
       localPools: [{ base: "10.99.0.0/23", size: 24 }],
@@ -88,7 +88,7 @@ describe("pools that the builtin allocator chooses", () => {
   });
 });
 
-describe("pool requests that are refused", () => {
+describe("invalid pool requests", () => {
   const parse = (space: string, pool: string, sub: string, why: string) =>
     `failed to parse pool request for address space "${space}" pool "${pool}" subpool "${sub}": ${why}`;
   const cases: readonly (readonly [Partial<PoolRequest>, string])[] = [
@@ -132,7 +132,7 @@ describe("pool requests that are refused", () => {
     });
   }
 
-  it("a pool that is not allocated", () => {
+  it("rejects operations on an unallocated pool", () => {
     const allocator = builtin();
     const poolId = "LocalDefault/10.0.0.0/8";
     assert.throws(
@@ -154,7 +154,7 @@ describe("pool requests that are refused", () => {
   });
 });
 
-describe("overlap of static pools", () => {
+describe("overlapping static pools", () => {
   const overlap = refusal(
     "POOL_OVERLAP",
     "invalid pool request: Pool overlaps with other one on this address space",
@@ -181,7 +181,7 @@ describe("overlap of static pools", () => {
     [aSub1, withinSub, true],
   ] as const;
   for (const [first, second, allowed] of cases) {
-    it(`${JSON.stringify(second)} ${allowed ? "may" : "may not"} follow ${JSON.stringify(first)}`, () => {
+    it(`${JSON.stringify(second)} ${allowed ? "may" : "may not"} be allocated after ${JSON.stringify(first)}`, () => {
       const allocator = builtin();
       allocator.requestPool(request(first));
       const attempt = () => allocator.requestPool(request(second));
@@ -191,7 +191,7 @@ describe("overlap of static pools", () => {
     });
   }
 
-  it("is refused until the last id of the pool is released", () => {
+  it("rejects an overlap until the pool and all its sub-pools are released", () => {
     const allocator = builtin();
     const whole = allocator.requestPool(request(a)).poolId;
     const sub1 = allocator.requestPool(request(aSub1)).poolId;
@@ -202,7 +202,7 @@ describe("overlap of static pools", () => {
     assert.throws(() => allocator.releasePool(whole), /does not contain/);
     allocator.releasePool(sub1);
     assert.throws(() => allocator.requestPool(request(within)), overlap);
-    // The address was never released, and the pool still exists under its other id.
+    // The address was never released, and the remaining sub-pool keeps the pool alive.
     assert.equal(allocator.poolStatus(sub2).inUse, 3n);
     allocator.releasePool(sub2);
     assert.equal(take(allocator, allocator.requestPool(request(aSub1)).poolId), "10.0.1.0/16");
@@ -215,7 +215,7 @@ describe("overlap of static pools", () => {
   });
 });
 
-describe("pool ids", () => {
+describe("pool IDs", () => {
   const cases = [
     ["LocalDefault/172.27.0.0/16", "LocalDefault", "172.27.0.0/16", undefined],
     ["LocalDefault/172.27.0.0/16/172.27.3.0/24", "LocalDefault", "172.27.0.0/16", "172.27.3.0/24"],
@@ -247,7 +247,7 @@ describe("pool ids", () => {
     "LocalDefault/172.27.0.0/16/172.28.3.0/24",
     "LocalDefault/172.27.0.0/16/fd00::/64",
   ]) {
-    it(`refuses ${JSON.stringify(text)}`, () => {
+    it(`rejects ${JSON.stringify(text)}`, () => {
       assert.throws(
         () => parsePoolId(text),
         refusal("INVALID_POOL", `invalid string form for subnetkey: ${text}`),

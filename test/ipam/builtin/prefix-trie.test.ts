@@ -34,7 +34,7 @@ describe("PrefixTrie", () => {
   for (const base of bases) {
     const length = Number(base.slice(base.indexOf("/") + 1));
 
-    it(`finds the same overlaps in ${base} as a plain list`, () => {
+    it(`finds the same overlaps in ${base} as a linear search`, () => {
       const lists = fc.tuple(fc.uniqueArray(within(base, 8), { maxLength: 20 }), fc.nat(20), within(base, 8));
       fc.assert(
         fc.property(lists, ([prefixes, removed, probe]) => {
@@ -50,7 +50,7 @@ describe("PrefixTrie", () => {
       );
     });
 
-    it(`finds the same lowest free block in ${base} as a plain list`, () => {
+    it(`finds the same lowest free block in ${base} as a linear search`, () => {
       const lists = fc.tuple(
         fc.uniqueArray(within(base, 6), { maxLength: 30 }),
         fc.nat(5),
@@ -74,7 +74,7 @@ describe("PrefixTrie", () => {
     });
   }
 
-  it("sees a taken prefix that contains the base", () => {
+  it("finds no free block when an allocated or excluded prefix covers the whole base", () => {
     const trie = new PrefixTrie();
     const base = bitsOfPrefix(parsePrefix("10.1.0.0/16"));
     assert.notEqual(trie.lowestFree(base, 24, []), undefined);

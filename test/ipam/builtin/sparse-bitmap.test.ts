@@ -3,7 +3,7 @@ import { describe, it } from "node:test";
 import fc from "fast-check";
 import { maxBitmapSize, SparseBitmap } from "../../../src/ipam/builtin/sparse-bitmap.ts";
 
-/** A simple and slow implementation to compare the bitmap with. */
+/** A naive reference implementation of the bitmap. */
 class Model {
   readonly #members = new Set<number>();
   readonly size: number;
@@ -36,7 +36,7 @@ type Operation =
   | { readonly kind: "add" | "delete" | "next"; readonly at: number }
   | { readonly kind: "fill" | "empty" | "count"; readonly at: number; readonly length: number };
 
-/** Generates numbers near the ends, near the edges of chunks, and in between. */
+/** Generates indexes, biased toward both ends of the bitmap and chunk boundaries. */
 function index(size: number): fc.Arbitrary<number> {
   const edges = [0, 1, 31, 32, 8191, 8192, 8193, 2 ** 26 - 1, 2 ** 26, size - 1, size - 2];
   return fc.oneof(
@@ -69,7 +69,7 @@ function run(operation: Operation, target: Model | SparseBitmap, size: number): 
 
 describe("SparseBitmap", () => {
   for (const size of [1, 2, 4, 16, 32, 64, 256, 8192, 16_384, 65_536, 2 ** 27, maxBitmapSize]) {
-    it(`of ${size} behaves like a plain set`, () => {
+    it(`behaves like a plain set at size ${size}`, () => {
       fc.assert(
         fc.property(operations(size), (list) => {
           const bitmap = new SparseBitmap(size);
@@ -90,7 +90,7 @@ describe("SparseBitmap", () => {
   }
 
   for (const order of ["ascending", "descending", "scattered"] as const) {
-    it(`needs at most 8 bytes when it was filled in ${order} order, and none when it is empty`, () => {
+    it(`uses at most 8 bytes when filled in ${order} order, and none when empty`, () => {
       const size = 2 ** 16;
       const bitmap = new SparseBitmap(size);
       const at = (i: number) =>
@@ -105,7 +105,7 @@ describe("SparseBitmap", () => {
     });
   }
 
-  it("finds the only free number in a full bitmap of several levels", () => {
+  it("finds a single free bit in a full range of a multi-level bitmap", () => {
     const bitmap = new SparseBitmap(2 ** 24);
     const chunks = 200;
     for (let i = 0; i < chunks * 8192; i++) bitmap.add(i);

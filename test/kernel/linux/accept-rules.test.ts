@@ -27,9 +27,9 @@ const printed = "-A FORWARD -m mark --mark 0x1000000/0x1000000 -j ACCEPT";
 interface Host {
   readonly host: TestNetns;
   readonly kernel: LinuxKernel;
-  /** Carries out one operation; the errno's name when it is refused. */
+  /** Applies one operation. Returns "done", or the errno name on failure. */
   run(op: "create" | "delete", object: AcceptRuleObject): Promise<string>;
-  /** The accept rules that are found. */
+  /** Reads weft's accept rules back from the kernel. */
   found(): Promise<readonly AcceptRuleObject[]>;
 }
 
@@ -57,7 +57,7 @@ function onHost(work: (host: Host) => Promise<void>): Promise<void> {
   });
 }
 
-/** The rules of the chain as iptables(8) prints them. */
+/** Returns the FORWARD rules as iptables(8) prints them. */
 const rules = (host: TestNetns, program = "iptables") =>
   host
     .exec(program, "-S", "FORWARD")
@@ -68,7 +68,7 @@ for (const [program, object] of [
   ["iptables", four],
   ["ip6tables", six],
 ] as const) {
-  test(`${program} prints the rule as it would be written by hand, and saves and restores it`, () =>
+  test(`${program} lists the accept rule in standard syntax and can save and restore it`, () =>
     onHost(async ({ host, run, found }) => {
       host.exec(program, "-P", "FORWARD", "DROP");
       host.exec(program, "-A", "FORWARD", "-p", "tcp", "-j", "ACCEPT");
@@ -86,7 +86,7 @@ for (const [program, object] of [
     }));
 }
 
-test("the accept rule is found in every notation and position, and similar rules are not", () =>
+test("recognizes the accept rule in any syntax or position, and ignores similar rules", () =>
   onHost(async ({ host, run, found }) => {
     host.exec("iptables", "-P", "FORWARD", "DROP");
     for (const [mark, target] of [
@@ -117,12 +117,12 @@ test("the accept rule is found in every notation and position, and similar rules
     assert.deepEqual(rules(host), like);
   }));
 
-test("the accept rule is found in the notation of iptables before 1.8.9", () =>
+test("recognizes the accept rule as encoded by iptables before 1.8.9", () =>
   onHost(async ({ host, run, found }) => {
     host.exec("iptables", "-P", "FORWARD", "DROP");
     const socket = host.netlink(NETLINK_NETFILTER);
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
-    // struct xt_mark_mtinfo1 of include/uapi/linux/netfilter/xt_mark.h, padded as nft_compat wants it.
+    // struct xt_mark_mtinfo1 from include/uapi/linux/netfilter/xt_mark.h, padded for nft_compat.
     const info = struct({ mark: u32, mask: u32, invert: u8 });
     const match = (invert: number) => {
       const bytes = Buffer.concat([
@@ -150,7 +150,7 @@ test("the accept rule is found in the notation of iptables before 1.8.9", () =>
     assert.equal(listRules(socket, chain, chain.chain).length, 1);
   }));
 
-test("native nftables chains of two families get the accept rule, and lose it at the end", () =>
+test("adds the accept rule to native inet and ip6 chains, and handles a ruleset flush", () =>
   onHost(async ({ host, kernel, run, found }) => {
     const chain = "{ type filter hook forward priority filter + 10; policy drop; }";
     host.exec("nft", `add table inet filter; add chain inet filter forward ${chain}`);
@@ -183,7 +183,7 @@ test("a flushed accept rule is reported as missing and can be added again", () =
     assert.deepEqual(rules(host), [printed]);
   }));
 
-test("an accept rule is misplaced when a rule comes behind it, and is moved in one step", () =>
+test("flags the accept rule as misplaced when a rule is appended after it, and moves it atomically", () =>
   onHost(async ({ host, kernel, run, found }) => {
     const specific = "-A FORWARD -s 10.9.9.9/32 -j DROP";
     const misplaced = { ...four, misplaced: true } as const;
@@ -202,7 +202,7 @@ test("an accept rule is misplaced when a rule comes behind it, and is moved in o
     }
   }));
 
-test("an accept rule in a chain that has lost its catch-all is found, and is not added again", () =>
+test("removes the accept rule from a chain that no longer acts as the catch-all", () =>
   onHost(async ({ host, run, found }) => {
     const called = acceptRule("inet", "t", "a");
     const base = (name: string) =>

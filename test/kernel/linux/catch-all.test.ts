@@ -8,14 +8,14 @@ import { firewalldRules } from "../../peers/firewalld.ts";
 import { runProgram } from "../../peers/programs.ts";
 import { ufwRules } from "../../peers/ufw.ts";
 
-/** A rule set for iptables-restore, from rules without their `-A`. It has the chains A, B and DOCKER-USER. */
+/** Builds iptables-restore input with the chains A, B and DOCKER-USER. Rules omit the leading `-A`. */
 function iptables(policy: "ACCEPT" | "DROP", ...rules: readonly string[]): string {
   const chains = ["A", "B", "DOCKER-USER"].map((chain) => `:${chain} -`);
   const lines = ["*filter", `:FORWARD ${policy}`, ...chains, ...rules.map((rule) => `-A ${rule}`), "COMMIT"];
   return `${lines.join("\n")}\n`;
 }
 
-/** A rule set for nft. */
+/** Builds an nft ruleset with a forward chain named f. */
 function nft(policy: "accept" | "drop", rules: string, chains = ""): string {
   return `table inet t {\n${chains}\nchain f { type filter hook forward priority 0; policy ${policy}; ${rules}; }\n}\n`;
 }
@@ -23,13 +23,13 @@ function nft(policy: "accept" | "drop", rules: string, chains = ""): string {
 const some = "-s 10.9.9.9/32";
 const uplinks = ["up0"];
 
-/** What it is, the rule set, and where weft's rule stands: its chain and the beginning of the next rule. */
+/** Case name, ruleset, and expected position of weft's rule as `chain: start of the next rule`. */
 const rows: readonly (readonly [string, string, string | undefined])[] = [
-  ["a policy", iptables("DROP", `FORWARD ${some} -j DROP`), "FORWARD: end"],
+  ["a drop policy", iptables("DROP", `FORWARD ${some} -j DROP`), "FORWARD: end"],
   ["specific drops only", iptables("ACCEPT", `FORWARD ${some} -j DROP`), undefined],
-  ["a last rule that accepts", iptables("DROP", "FORWARD -j ACCEPT"), undefined],
+  ["a final accept rule", iptables("DROP", "FORWARD -j ACCEPT"), undefined],
   [
-    "a rule that rejects, with a comment and with dead rules behind it",
+    "a reject rule with a comment, followed by unreachable rules",
     iptables(
       "ACCEPT",
       `FORWARD ${some} -j DROP`,
@@ -49,8 +49,12 @@ const rows: readonly (readonly [string, string, string | undefined])[] = [
     "A: -j DROP",
   ],
   ["a chain that returns", iptables("DROP", "FORWARD -j A", "A -j RETURN", "A -j DROP"), "FORWARD: end"],
-  ["a goto that leads to the policy", iptables("DROP", "FORWARD -g A", "FORWARD -j ACCEPT"), "A: end"],
-  ["a drop for some packets, by a jump", iptables("ACCEPT", `FORWARD ${some} -j A`, "A -j DROP"), undefined],
+  [
+    "a goto that falls through to the policy",
+    iptables("DROP", "FORWARD -g A", "FORWARD -j ACCEPT"),
+    "A: end",
+  ],
+  ["a conditional jump to a drop", iptables("ACCEPT", `FORWARD ${some} -j A`, "A -j DROP"), undefined],
   [
     "a list of exceptions",
     iptables("DROP", "FORWARD -j A", `A ${some} -j RETURN`, "A -j DROP"),
@@ -79,21 +83,21 @@ const rows: readonly (readonly [string, string, string | undefined])[] = [
   ],
   ["a limit", nft("drop", "limit rate over 5/second log drop; limit rate 1/second"), "f: end"],
   ["a counter, a log and a drop", nft("accept", "log; counter log drop"), "f: log"],
-  ["a map of verdicts", nft("drop", "ct state vmap { invalid : drop, established : accept }"), "f: end"],
+  ["a verdict map", nft("drop", "ct state vmap { invalid : drop, established : accept }"), "f: end"],
   ["Docker 29", docker29Rules([{ bridge: "docker0" }, { bridge: "br-in", internal: true }]), undefined],
   ["ufw", ufwRules(), "FORWARD: end"],
   ["ufw that rejects", ufwRules({ routed: "reject" }), "ufw-reject-forward: -j REJECT"],
   ["ufw that logs", ufwRules({ routed: "reject", logs: true }), "ufw-after-logging-forward: -m limit"],
   ["firewalld 1", firewalldRules({ uplinks }), "filter_FWD_public: reject"],
   [
-    "firewalld 1 that forwards nothing within a zone",
+    "firewalld 1 without intra-zone forwarding",
     firewalldRules({ uplinks }).replace('oifname "up0" accept', ""),
     "filter_FWD_public: reject",
   ],
   ["firewalld 2", firewalldRules({ uplinks, version: 2 }), "filter_FWD_public: end"],
 ];
 
-/** Returns the chain of each of weft's rules in a listing of iptables or nft, with the rule that follows it. */
+/** Finds weft's rules in iptables or nft output and returns each one's chain and next rule. */
 function placesIn(listing: string): readonly string[] {
   let current = "";
   const rules = listing.split("\n").flatMap((line) => {
@@ -109,7 +113,7 @@ function placesIn(listing: string): readonly string[] {
   });
 }
 
-test("weft's rule stands just before the catch-all of another firewall", (t) =>
+test("inserts weft's accept rule just before another firewall's catch-all", (t) =>
   withNetns(["host"], async ({ host }) => {
     const [facts, kernel] = [new LinuxFacts(host.path), new LinuxKernel(host.path)];
     const check = async (rules: string, expected: string | undefined) => {
@@ -132,7 +136,7 @@ test("weft's rule stands just before the catch-all of another firewall", (t) =>
       const found = (await kernel.read({ namespaces: [hostNetns], lookUp: [], only: "rules" })).map(
         ({ object }) => object,
       );
-      assert.deepEqual(found, wanted, "weft finds its rule at the right place");
+      assert.deepEqual(found, wanted, "the rule is not reported as misplaced");
     };
     try {
       for (const [what, rules, expected] of rows) await t.test(what, () => check(rules, expected));

@@ -17,15 +17,15 @@ const flow = (more: Partial<PublishedFlow>): PublishedFlow => ({
 });
 const six = { to: "2001:db8::1", behind: "fd00::2", client: "2001:db8::7" };
 
-/** Each flow by a name, and what of it stays. */
+/** The conntrack flows that each test starts with, by name. */
 const flows: Readonly<Record<string, PublishedFlow>> = {
   "udp 53": flow({}),
-  "udp 53 of another address": flow({ to: "192.0.2.2", client: "192.0.2.9" }),
+  "udp 53 to another address": flow({ to: "192.0.2.2", client: "192.0.2.9" }),
   "udp 54": flow({ port: 54 }),
-  "udp 53 of another sandbox": flow({ behind: "10.0.0.3", client: "192.0.2.8" }),
+  "udp 53 to another sandbox": flow({ behind: "10.0.0.3", client: "192.0.2.8" }),
   "tcp 53": flow({ protocol: "tcp" }),
-  "udp 53 by IPv6": flow(six),
-  "tcp 80 by IPv6": flow({ ...six, protocol: "tcp", port: 80 }),
+  "udp 53 over IPv6": flow(six),
+  "tcp 80 over IPv6": flow({ ...six, protocol: "tcp", port: 80 }),
 };
 
 const deleteFlows = (more: Partial<DeleteFlowsEffect>): DeleteFlowsEffect => ({
@@ -40,68 +40,68 @@ const everything = Object.keys(flows);
 const but = (...gone: readonly string[]) => everything.filter((name) => !gone.includes(name));
 
 const rows: readonly (readonly [string, readonly DeleteFlowsEffect[], readonly string[]])[] = [
-  ["nothing", [], everything],
+  ["an empty filter list", [], everything],
   [
     "a port",
     [deleteFlows({ protocol: 17, originalAddress: one, originalPort: 53 })],
-    but("udp 53", "udp 53 of another sandbox"),
+    but("udp 53", "udp 53 to another sandbox"),
   ],
   [
-    "a port of every address",
+    "a port on any address",
     [deleteFlows({ protocol: 17, originalPort: 53 })],
-    but("udp 53", "udp 53 of another address", "udp 53 of another sandbox"),
+    but("udp 53", "udp 53 to another address", "udp 53 to another sandbox"),
   ],
   [
-    "two ports and a sandbox at once",
+    "two ports and a container",
     [
       deleteFlows({ protocol: 17, originalAddress: one, originalPort: 54 }),
       deleteFlows({ protocol: 6, originalPort: 53 }),
       deleteFlows({ replySource: parseAddress("10.0.0.3") }),
     ],
-    but("udp 54", "tcp 53", "udp 53 of another sandbox"),
+    but("udp 54", "tcp 53", "udp 53 to another sandbox"),
   ],
   [
-    "a sandbox's flows of one protocol",
+    "a container and protocol",
     [deleteFlows({ protocol: 17, replySource: sandbox })],
-    but("udp 53", "udp 53 of another address", "udp 54"),
+    but("udp 53", "udp 53 to another address", "udp 54"),
   ],
   [
-    "what a client began, and what a sandbox answered",
+    "an original source and a reply source",
     [
       deleteFlows({ originalSource: parseAddress("192.0.2.8") }),
       deleteFlows({ replySource: sandbox, protocol: 6 }),
     ],
-    but("udp 53 of another sandbox", "tcp 53"),
+    but("udp 53 to another sandbox", "tcp 53"),
   ],
   [
-    "what a client began alone",
+    "a client",
     [deleteFlows({ originalSource: parseAddress("192.0.2.9") })],
-    but("udp 53 of another address"),
+    but("udp 53 to another address"),
   ],
   [
-    "what a client began by IPv6",
+    "an IPv6 client",
     [deleteFlows({ family: 6, originalSource: parseAddress(six.client), protocol: 17 })],
-    but("udp 53 by IPv6"),
+    but("udp 53 over IPv6"),
   ],
   [
-    "a sandbox by IPv6",
+    "an IPv6 container",
     [deleteFlows({ family: 6, replySource: parseAddress("fd00::2"), protocol: 6 })],
-    but("tcp 80 by IPv6"),
+    but("tcp 80 over IPv6"),
   ],
   [
-    "both families at once",
+    "both address families",
     [deleteFlows({ family: 6 }), deleteFlows({ protocol: 6 })],
-    but("udp 53 by IPv6", "tcp 80 by IPv6", "tcp 53"),
+    but("udp 53 over IPv6", "tcp 80 over IPv6", "tcp 53"),
   ],
   [
-    "what nothing matches",
+    "filters that match nothing",
     [deleteFlows({ protocol: 132 }), deleteFlows({ originalPort: 53, replySource: one })],
     everything,
   ],
 ];
 
 for (const [what, effects, left] of rows) {
-  test(`forgetting ${what} leaves all else`, () =>
+  test(`deleting conntrack flows for ${what} keeps all other flows`, () =>
     withNetns(["host"], async ({ host }) => {
       const kernel = new LinuxKernel(host.path);
       try {
@@ -127,7 +127,7 @@ for (const [what, effects, left] of rows) {
     }));
 }
 
-test("a missing namespace fails only its own effects", () =>
+test("a missing namespace fails only the flow deletions that target it", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {

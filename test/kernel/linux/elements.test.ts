@@ -23,7 +23,7 @@ const element = (set: keyof typeof sets, value: SetElement): KernelObject => ({
   element: value,
 });
 
-test("elements are compared in normal form, and temporary elements are ignored", () =>
+test("normalizes set elements before comparing them, and ignores temporary ones", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {

@@ -4,7 +4,7 @@ import { pathToFileURL } from "node:url";
 import { withNetns } from "../../netns-fixture.ts";
 
 const files = pathToFileURL(`${import.meta.dirname}/../../../src/kernel/linux/files.js`);
-/** Writes each value of the arguments `key=value`, and prints `done` or the error. */
+/** A script that writes each `key=value` argument as a sysctl and prints `done` or the error. */
 const writer = `
 const { writeSysctl } = await import("${files}");
 for (const one of process.argv.slice(1)) {
@@ -17,7 +17,7 @@ for (const one of process.argv.slice(1)) {
   }
 }`;
 
-test("if /proc/sys is read-only, only a sysctl that has another value is refused", () =>
+test("with a read-only /proc/sys, a sysctl write fails only if it would change the value", () =>
   withNetns(1, ([ns]) => {
     const readOnly = 'mount -o bind,ro /proc/sys /proc/sys && exec "$0" --input-type=module -e "$@"';
     const keys = ["net/ipv4/ip_forward=0", "net/ipv4/conf/lo/forwarding=0", "net/ipv4/conf/lo/forwarding=1"];

@@ -10,7 +10,7 @@ const effect = (originalPort: number): DeleteFlowsEffect => ({
   originalPort,
 });
 
-/** A queue whose batches end when the test says so. */
+/** A flow deletion queue whose batches are completed manually by the test. */
 class HeldBatches {
   readonly begun: (readonly DeleteFlowsEffect[])[] = [];
   readonly #ends: ((error?: Error) => void)[] = [];
@@ -33,7 +33,7 @@ class HeldBatches {
 }
 
 suite("FlowDeletionQueue", () => {
-  test("requests during a batch share the next batch, and each gets its own results", async () => {
+  test("coalesces requests made during a batch into the next one, with separate results", async () => {
     const held = new HeldBatches();
     const first = held.queue.add([effect(1)]);
     await held.untilBegun(1);
@@ -49,7 +49,7 @@ suite("FlowDeletionQueue", () => {
     );
   });
 
-  test("a failed batch rejects its own requests and not later ones", async () => {
+  test("a failed batch rejects only its own requests", async () => {
     const held = new HeldBatches();
     const failing = assert.rejects(held.queue.add([effect(1)]), /no socket/);
     await held.untilBegun(1);
@@ -61,7 +61,7 @@ suite("FlowDeletionQueue", () => {
     assert.deepEqual(await next, [undefined]);
   });
 
-  test("an empty request starts no batch", async () => {
+  test("an empty request does not start a batch", async () => {
     const held = new HeldBatches();
     assert.deepEqual(await held.queue.add([]), []);
     assert.equal(held.begun.length, 0);

@@ -10,7 +10,7 @@ needsKernel("ESP");
 
 ipsecStateCompliance("Linux", onLinuxHost);
 
-test("IPsec states of other programs are not found, and block an SPI with an error that says so", () =>
+test("ignores third-party IPsec states and reports an SPI conflict with one", () =>
   onLinux(async ({ kernel, host }) => {
     const theirs = "src 192.0.2.1 dst 192.0.2.2 proto esp spi 0x1000 reqid 1 mode transport";
     const algorithm = ["aead", "rfc4106(gcm(aes))", `0x${"01".repeat(36)}`, "128"];

@@ -35,7 +35,7 @@ const bridge = (name: string, more: Partial<LinkObject> = {}): LinkObject => ({
 const veth = (netns: string, mtu?: number): LinkObject =>
   bridge("veth0", { spec: { type: "veth", peer: { netns, name: "eth0" } }, mtu });
 
-test("a file is written in place, and its folder is removed with the last file", async () => {
+test("updates a file in place and removes its directory along with the last file", async () => {
   await onLinux(async ({ kernel, fileFolder }) => {
     const file = (name: string, content: string): KernelObject => ({
       kind: "file",
@@ -59,14 +59,14 @@ test("a file is written in place, and its folder is removed with the last file",
   });
 });
 
-test("a runtime's namespace is adopted by its path, and other files are refused", async () => {
+test("adopts a runtime's network namespace by path and rejects paths that are not namespaces", async () => {
   await onLinux(async ({ kernel, host, netnsFolder }) => {
     const child = host.start("unshare", ["--net", "sleep", "60"]);
     const theirs = `/proc/${child.pid}/ns/net`;
     while (netnsIdentity(theirs) === netnsIdentity(host.path))
       await new Promise((resolve) => setImmediate(resolve));
     const box = path.join(netnsFolder, "box");
-    writeFileSync(box, ""); // a crash came between making the file and mounting on it
+    writeFileSync(box, ""); // simulates a crash between creating the file and mounting
     done(await create(kernel, { kind: "netns", netns: box, from: theirs }));
     assert.equal(netnsIdentity(box), netnsIdentity(theirs));
     const bad = [
@@ -86,7 +86,7 @@ test("a runtime's namespace is adopted by its path, and other files are refused"
   });
 });
 
-test("a link is deleted again if one of its later requests is refused", async () => {
+test("rolls back a new link if a follow-up request fails", async () => {
   await onLinux(async ({ kernel, host }) => {
     const [outcome] = await create(kernel, bridge("br0", { alias: "x".repeat(300) }));
     assert.ok(isKernelError(outcome));
@@ -94,7 +94,7 @@ test("a link is deleted again if one of its later requests is refused", async ()
   });
 });
 
-test("a veth link whose peer is in an unknown namespace is found and can be deleted", async () => {
+test("reads and deletes a veth whose peer is in an unknown namespace", async () => {
   await withNetns(["host", "elsewhere"], async ({ host, elsewhere }) => {
     const kernel = new LinuxKernel(host.path);
     try {
@@ -112,7 +112,7 @@ test("a veth link whose peer is in an unknown namespace is found and can be dele
   });
 });
 
-test("a new MTU is set at both ends of a veth pair", async () => {
+test("applies an MTU change to both ends of a veth pair", async () => {
   await onLinux(async ({ kernel, host, netnsFolder }) => {
     const box = path.join(netnsFolder, "box");
     done(await create(kernel, { kind: "netns", netns: box }, veth(box, 1500)));
@@ -135,7 +135,7 @@ test("the error for an invalid sysctl value names the sysctl", async () => {
   });
 });
 
-test("a plain file without a mounted namespace is not read as a namespace", async () => {
+test("does not mistake an unmounted namespace file for a namespace", async () => {
   await onLinux(async ({ kernel, netnsFolder }) => {
     const netns = path.join(netnsFolder, "box");
     writeFileSync(netns, "");
@@ -146,7 +146,7 @@ test("a plain file without a mounted namespace is not read as a namespace", asyn
   });
 });
 
-test("the plain file of a namespace that nobody wants is reported, so that it is removed", async () => {
+test("reports the leftover file of an abandoned namespace so that it gets removed", async () => {
   await onLinux(async ({ kernel, netnsFolder }) => {
     const netns = path.join(netnsFolder, "box");
     writeFileSync(netns, "");
@@ -175,7 +175,7 @@ test("links can be created and read while other links are being deleted", async 
   });
 });
 
-test("an announcement replaces the MAC address in a neighbour's cache", async () => {
+test("an address announcement updates the MAC in a peer's neighbor cache", async () => {
   await onLinux(async ({ kernel, host, netnsFolder }) => {
     const box = path.join(netnsFolder, "box");
     const mac = parseMac("02:00:00:00:00:02");
@@ -201,7 +201,7 @@ test("an announcement replaces the MAC address in a neighbour's cache", async ()
       addresses: cached.map(parseAddress),
     } as const;
     const neighbours = () => host.exec("ip", "neigh", "show", "dev", "veth0");
-    // The link may still be coming up: what is sent meanwhile is lost, and effects may run again.
+    // Packets are lost while the link is still coming up, so retry. Effects are safe to repeat.
     while (cached.some((one) => !new RegExp(`^${one} lladdr ${mac}`, "m").test(neighbours())))
       assert.deepEqual(await kernel.run([effect]), [undefined]);
     const none = { ...effect, link: "none0" };

@@ -4,7 +4,7 @@ import { LinuxKernel } from "../../../src/kernel/index.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 import type { OnHost } from "../kernel-compliance.ts";
 
-/** A namespace that plays a host, with weft's kernel in it. */
+/** A network namespace that acts as a host, with a `LinuxKernel` attached. */
 export interface LinuxHost {
   readonly kernel: LinuxKernel;
   readonly host: TestNetns;
@@ -12,7 +12,7 @@ export interface LinuxHost {
   readonly fileFolder: string;
 }
 
-/** Gives a test a host of its own, and takes it down after. */
+/** Runs `work` on a fresh host and tears the host down afterward. */
 export async function onLinux(work: (host: LinuxHost) => Promise<void>): Promise<void> {
   await withNetns(["host"], async ({ host }) => {
     const folder = (name: string) => {
@@ -30,7 +30,7 @@ export async function onLinux(work: (host: LinuxHost) => Promise<void>): Promise
   });
 }
 
-/** {@link onLinux} with the hand of somebody who is not weft, for what every kernel must do. */
+/** {@link onLinux} plus the helpers that the conformance tests use to make external changes. */
 export const onLinuxHost: OnHost = (work) =>
   onLinux(({ host, ...rest }) =>
     work({

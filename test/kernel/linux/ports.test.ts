@@ -5,7 +5,7 @@ import { Session } from "../../../src/kernel/linux/session.ts";
 import { withNetns } from "../../netns-fixture.ts";
 import { port } from "../../reconciler/objects.ts";
 
-test("a link that returns to a bond gets no bridge port settings", async () => {
+test("omits bridge port settings when reattaching a link to a non-bridge master", async () => {
   await withNetns(["host"], async ({ host }) => {
     host.exec("ip", "link", "add", "w0", "type", "veth", "peer", "name", "other");
     host.exec("ip", "link", "add", "br0", "type", "bridge");
@@ -17,7 +17,7 @@ test("a link that returns to a bond gets no bridge port settings", async () => {
       };
       assert.equal(requestsFor("create", "br0").length, 2);
       assert.equal(requestsFor("change", "br0").length, 2);
-      assert.equal(requestsFor("change", "other").length, 1, "a VRF's member is put back so too");
+      assert.equal(requestsFor("change", "other").length, 1, "also applies to bond and VRF members");
     } finally {
       session.close();
       session.route("host").close();

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { turnsDuring } from "../../event-loop-turns.ts";
 import { onLinux } from "./on-linux.ts";
 
-test("the event loop turns between the namespaces of a reading", () =>
+test("read() yields to the event loop between namespaces", () =>
   onLinux(async ({ kernel, netnsFolder }) => {
     const namespaces = ["one", "two", "three"].map((name) => `${netnsFolder}/${name}`);
     await kernel.apply(namespaces.map((netns) => ({ op: "create", object: { kind: "netns", netns } })));

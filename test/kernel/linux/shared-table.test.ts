@@ -33,7 +33,7 @@ const first: Definition = {
   },
 };
 
-/** A definition with every kind of difference that another version of weft may have. */
+/** Differs from `first` in every way that a table from another weft version might. */
 const second: Definition = {
   ...first,
   comment: "second",
@@ -83,7 +83,7 @@ const state = async (kernel: LinuxKernel, definition: Definition) => {
   return there === undefined ? "absent" : compare(table(definition), there);
 };
 
-test("a rebuild of the table keeps the user's chain and everything that its rules use", () =>
+test("a table rebuild preserves the user chain and everything its rules reference", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {
@@ -94,7 +94,7 @@ test("a rebuild of the table keeps the user's chain and everything that its rule
       assert.equal(await state(kernel, first), "none");
       host.exec("nft", "add element inet weft verdicts { ipv4 : jump inner }");
       host.exec("nft", "add chain inet weft theirs { type filter hook input priority 0; }");
-      assert.equal(await state(kernel, first), "rebuild", "a base chain of somebody's has no place in it");
+      assert.equal(await state(kernel, first), "rebuild", "a third-party base chain counts as drift");
       for (const [to, from] of [
         [second, first],
         [first, second],
@@ -107,7 +107,7 @@ test("a rebuild of the table keeps the user's chain and everything that its rule
         assert.doesNotMatch(host.exec("nft", "list ruleset"), /chain theirs|elements = \{ ipv4/);
       }
       host.exec("nft", "add table inet weft { flags dormant; }");
-      assert.equal(await state(kernel, first), "rebuild", "a table that sleeps");
+      assert.equal(await state(kernel, first), "rebuild", "a dormant table counts as drift");
       await kernel.apply([{ op: "change", object: table(first), former: table(first) }]);
       assert.equal(await state(kernel, first), "none");
       assert.deepEqual(usersPart(host), before);
@@ -118,7 +118,7 @@ test("a rebuild of the table keeps the user's chain and everything that its rule
     }
   }));
 
-test("a rebuild adds a missing user's chain", () =>
+test("a table rebuild restores a missing user chain", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {

@@ -6,7 +6,7 @@ import type { Session } from "../../../src/kernel/linux/session.ts";
 import type { Link } from "../../../src/kernel/netlink/rtnetlink/index.ts";
 import { type LinuxHost, onLinux } from "./on-linux.ts";
 
-/** The values that a reading finds: with its namespaces, links tell theirs; without, files are read. */
+/** Reads sysctls, using link dumps where possible for `namespaces` and /proc/sys otherwise. */
 async function values(
   { kernel }: LinuxHost,
   namespaces: readonly string[],
@@ -20,7 +20,7 @@ async function values(
   );
 }
 
-test("IPv6 settings in link messages are equal to the files in /proc/sys", async () => {
+test("IPv6 sysctls read from netlink link messages match /proc/sys", async () => {
   await onLinux(async (linux) => {
     const { host, kernel, netnsFolder } = linux;
     const box = `${netnsFolder}/box`;
@@ -54,7 +54,7 @@ test("IPv6 settings in link messages are equal to the files in /proc/sys", async
     const others = [
       sysctl(box, "net/ipv4/ip_unprivileged_port_start"),
       sysctl(hostNetns, "net/ipv6/conf/d.0/ra_defrtr_metric"),
-      // Too small for IPv6, not there at all, and a namespace that is none.
+      // A link whose MTU is too small for IPv6, two missing links, and a missing namespace.
       sysctl(hostNetns, "net/ipv6/conf/small/disable_ipv6"),
       sysctl(hostNetns, "net/ipv6/conf/none0/disable_ipv6"),
       sysctl(box, "net/ipv6/conf/d.0/disable_ipv6"),
@@ -70,7 +70,7 @@ test("IPv6 settings in link messages are equal to the files in /proc/sys", async
   });
 });
 
-test("IPv6 settings of links are read without entering the namespace", () => {
+test("reads per-link IPv6 sysctls without entering the namespace", () => {
   const link = { name: "eth0", ipv6Conf: { disable_ipv6: 1 } } as Link; // readSysctls() uses only these members
   const reading = { netns: "/run/box", links: [link], hostId: () => undefined };
   const visits: string[] = [];
@@ -94,5 +94,5 @@ test("IPv6 settings of links are read without entering the namespace", () => {
   ];
   const found = readSysctls(session as unknown as Session, [told, ...asked], [reading]); // readSysctls() uses only these methods
   assert.deepEqual(found, [{ object: { ...told, value: "1" }, marked: false }]);
-  assert.deepEqual(visits, ["/run/box", "/run/other"], "each once");
+  assert.deepEqual(visits, ["/run/box", "/run/other"], "enters each namespace once");
 });

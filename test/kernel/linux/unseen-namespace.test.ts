@@ -4,14 +4,14 @@ import { test } from "node:test";
 import { hostNetns, isKernelError } from "../../../src/kernel/index.ts";
 import { onLinux } from "./on-linux.ts";
 
-test("a namespace that cannot be opened is an error, not a missing namespace", async () => {
+test("fails on a namespace that cannot be opened instead of treating it as missing", async () => {
   await onLinux(async ({ kernel, netnsFolder }) => {
     const box = `${netnsFolder}/box`;
     const isMarked = async () => {
       const found = await kernel.read({ namespaces: [hostNetns, box], netnsFolder, lookUp: [] });
       return found.some(({ object }) => object.kind === "netns" && object.netns === box);
     };
-    assert.equal(await isMarked(), false, "nothing is there");
+    assert.equal(await isMarked(), false, "the path does not exist yet");
     symlinkSync(box, box);
     await assert.rejects(isMarked(), (error) => isKernelError(error, "ELOOP"));
     const [outcome] = await kernel.apply([{ op: "create", object: { kind: "netns", netns: box } }]);

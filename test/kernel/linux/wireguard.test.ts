@@ -45,9 +45,9 @@ async function read(kernel: Kernel): Promise<ReadonlyMap<string, KernelObject>> 
   return new Map(found.flatMap(({ object, marked }) => (marked ? [[identityOf(object), object]] : [])));
 }
 
-test("WireGuard's objects are written as wg shows them, and read back without the private key", () =>
+test("configures WireGuard as shown by wg, and reads it back without the private key", () =>
   onLinux(async ({ kernel, host }) => {
-    // So many allowed IPs need several messages.
+    // Enough allowed IPs to span several netlink messages.
     const many = Array.from({ length: 1500 }, (_, i) => route(`10.1.${i >> 8}.${i & 255}/32`, 2));
     const objects = [
       link,
@@ -69,7 +69,7 @@ test("WireGuard's objects are written as wg shows them, and read back without th
     assert.doesNotMatch(inspect(found.get(identityOf(device))), /private/i);
   }));
 
-test("an allowed IP moves to another peer, or goes alone, and a deleted link is no error", () =>
+test("moves or removes a single allowed IP, and tolerates removal after the link is deleted", () =>
   onLinux(async ({ kernel, host }) => {
     const [moving, going] = [route("10.0.0.1/32", 1), route("10.0.0.2/32", 1)];
     const objects = [
@@ -83,18 +83,21 @@ test("an allowed IP moves to another peer, or goes alone, and a deleted link is 
     ];
     await kernel.apply(objects.map(create));
     await kernel.apply([{ op: "change", object: route("10.0.0.1/32", 2), former: moving }, remove(going)]);
-    await kernel.apply([create(route("10.0.0.4/32", 3))]); // it must not bring a removed peer back
+    await kernel.apply([create(route("10.0.0.4/32", 3))]); // must not recreate a removed peer
     assert.equal(
       host.exec("wg", "show", "wg9", "allowed-ips").trim(),
       `${keyOf(1)}\t10.0.0.3/32\n${keyOf(2)}\t10.0.0.1/32`,
     );
     host.exec("wg", "set", "wg9", "fwmark", "0");
-    assert.ok(!(await read(kernel)).has(identityOf(device)), "a link with another mark has to be set again");
+    assert.ok(
+      !(await read(kernel)).has(identityOf(device)),
+      "a device with the wrong fwmark must be reconfigured",
+    );
     await kernel.apply([remove(peer(1, "192.0.2.1")), remove(link)]);
     assert.deepEqual(await kernel.apply([going, device].map(remove)), [undefined, undefined]);
   }));
 
-test("the WireGuard links of other programs are not read", () =>
+test("ignores third-party WireGuard links", () =>
   onLinux(async ({ kernel, host }) => {
     host.exec("ip", "link", "add", "wg0", "type", "wireguard");
     host.exec("wg", "set", "wg0", "peer", keyOf(1), "allowed-ips", "10.0.0.0/8");

@@ -5,10 +5,10 @@ import { ipsecStateCompliance, kernelCompliance } from "../kernel-compliance.ts"
 import { linkKindsCompliance, macvlanCompliance } from "../link-kinds-compliance.ts";
 import { onTwin } from "./on-twin.ts";
 
-kernelCompliance("the twin in memory", onTwin);
-ipsecStateCompliance("the twin in memory", onTwin);
-linkKindsCompliance("the twin in memory", onTwin);
-macvlanCompliance("the twin in memory", onTwin);
+kernelCompliance("MemoryKernel", onTwin);
+ipsecStateCompliance("MemoryKernel", onTwin);
+linkKindsCompliance("MemoryKernel", onTwin);
+macvlanCompliance("MemoryKernel", onTwin);
 
 const bridge = (name: string): KernelObject => ({
   kind: "link",
@@ -17,7 +17,7 @@ const bridge = (name: string): KernelObject => ({
   spec: { type: "bridge" },
 });
 
-test("onOperation can refuse any operation", async () => {
+test("onOperation can inject a failure into any operation", async () => {
   const kernel = new MemoryKernel();
   const refusal = new KernelError({ errno: 16, call: "test", object: "b" });
   kernel.onOperation = ({ object }) => (object.kind === "link" && object.name === "b" ? refusal : undefined);
@@ -26,7 +26,7 @@ test("onOperation can refuse any operation", async () => {
   assert.deepEqual(kernel.operations, operations.slice(0, 1));
 });
 
-test("foreign changes keep weft's mark, and foreign objects have none", async () => {
+test("externally modified objects stay marked as weft's, and third-party objects are unmarked", async () => {
   const kernel = new MemoryKernel();
   await kernel.apply([{ op: "create", object: bridge("own") }]);
   kernel.addForeign([bridge("own"), bridge("theirs")]);

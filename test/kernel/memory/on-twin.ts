@@ -9,7 +9,7 @@ function tableOf(kernel: MemoryKernel): NftTableObject | undefined {
   return tables.find(({ netns }) => netns === hostNetns);
 }
 
-/** A twin of a test's own. */
+/** Runs `work` against a fresh in-memory kernel. */
 export const onTwin: OnHost = async (work) => {
   const kernel = new MemoryKernel();
   await work({

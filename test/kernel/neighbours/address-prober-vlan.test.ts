@@ -8,7 +8,7 @@ import { linkOf } from "../../packets/index.ts";
 
 needsKernel("802.1Q");
 
-test("an address that is used on one VLAN is free on the parent and on other VLANs", async () => {
+test("an address in use on one VLAN is free on the parent link and on other VLANs", async () => {
   await withNetns(["host", "machine"], async ({ host, machine }) => {
     const mac = parseMac("02:00:00:00:00:90");
     const addresses = [parseAddress("192.0.2.5"), parseAddress("2001:db8::5")];
@@ -32,11 +32,11 @@ test("an address that is used on one VLAN is free on the parent and on other VLA
       for (const vlan of ["10", "20"])
         one.exec("ip", "link", "add", "link", "w0", "name", `w0.${vlan}`, "up", "type", "vlan", "id", vlan);
     }
-    // Without it Linux answers on every link for all of its addresses.
+    // Without arp_ignore, Linux answers ARP for all its addresses on every link.
     machine.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=1");
     machine.exec("ip", "address", "add", "192.0.2.5/24", "dev", "w0.10");
     machine.exec("ip", "address", "add", "2001:db8::5/64", "dev", "w0.10", "nodad");
-    // These ARP requests of the machine must count on its own VLAN only.
+    // Generate background ARP requests, which must count as claims only on their own VLAN.
     const talk = machine.start("busybox", ["sh", "-c", "while :; do ping -c 1 -W 1 192.0.2.77; done"], {
       stdio: "ignore",
     });
@@ -47,7 +47,7 @@ test("an address that is used on one VLAN is free on the parent and on other VLA
     };
     const expected = addresses.map((address) => ({ address, mac }));
     let found = await held("w0.10");
-    for (let i = 0; i < 30 && found.length < 2; i++) found = await held("w0.10"); // new links may need some time
+    for (let i = 0; i < 30 && found.length < 2; i++) found = await held("w0.10"); // new links can take a moment
     assert.deepEqual(found, expected);
     for (const link of ["w0", "w0.20"]) assert.deepEqual(await held(link), [], link);
     talk.kill("SIGKILL");

@@ -16,7 +16,7 @@ const hostMac = parseMac("02:00:00:00:00:50");
 const lowerMac = parseMac("02:00:00:00:00:01");
 const machineMac = parseMac("02:00:00:00:00:90");
 
-/** A clock whose time goes by as soon as somebody sleeps; what happens while they do can be chosen. */
+/** A fake clock whose `sleep` calls `meanwhile` and then skips ahead instead of waiting. */
 function passingClock(meanwhile: () => void = () => {}): Pick<Clock, "monotonic" | "sleep"> {
   let now = 0;
   return {
@@ -39,14 +39,14 @@ interface Scene {
   ): Promise<readonly HeldAddress[]>;
 }
 
-/** A host whose link has no address, and a machine at its other end, which has {@link v4} and {@link v6}. */
+/** Connects a host that has no addresses to a machine that owns {@link v4} and {@link v6}. */
 async function onWire(work: (scene: Scene) => Promise<void>): Promise<void> {
   await withNetns(["host", "machine"], async ({ host, machine }) => {
     const end = ["peer", "name", "w0", "address", machineMac, "netns", machine.path];
     host.exec("ip", "link", "add", "w0", "address", hostMac, "type", "veth", ...end);
     machine.exec("ip", "address", "add", `${v4}/24`, "dev", "w0");
     machine.exec("ip", "address", "add", `${v6}/64`, "dev", "w0", "nodad");
-    // A link that is coming up answers nothing until the kernel has noticed.
+    // A link doesn't respond until the kernel has processed its state change.
     for (const one of [host, machine]) one.exec("ip", "link", "set", "w0", "up");
     const probe: Scene["probe"] = (request, clock = systemClock) =>
       new AddressProber(host.fd, clock).probe(linkOf(host.path, "w0"), {
@@ -64,7 +64,7 @@ const packetSockets = (host: TestNetns) =>
     .trim()
     .split("\n").length - 1;
 
-/** Probes again until all addresses are found, because a busy machine may answer too late. */
+/** Retries until all addresses are detected, because replies can be late under load. */
 async function untilHeld(scene: Scene, addresses: AddressProbe["addresses"]) {
   for (;;) {
     const held = await scene.probe({
@@ -75,7 +75,7 @@ async function untilHeld(scene: Scene, addresses: AddressProbe["addresses"]) {
   }
 }
 
-test("a probe from a link without addresses finds the holders of IPv4 and IPv6 addresses", async () => {
+test("finds the owners of IPv4 and IPv6 addresses from a link that has no address", async () => {
   await onWire(async (scene) => {
     const held = await untilHeld(scene, [v4, v6]);
     assert.deepEqual(
@@ -89,14 +89,14 @@ test("a probe from a link without addresses finds the holders of IPv4 and IPv6 a
   });
 });
 
-test("claims by the MAC addresses `ours` are ignored", async () => {
+test("ignores address claims from the MACs listed in `ours`", async () => {
   await onWire(async (scene) => {
     await untilHeld(scene, [v4, v6]);
     assert.deepEqual(await scene.probe({ addresses: [v4, v6], ours: [machineMac] }), []);
   });
 });
 
-test("three probes are sent at equal intervals, and they do not change the neighbours' caches", async () => {
+test("sends three evenly spaced probes per address", async () => {
   await onWire(async ({ machine, probe }) => {
     const raw = RawLink.open(machine.path, "w0");
     try {
@@ -123,7 +123,7 @@ test("three probes are sent at equal intervals, and they do not change the neigh
   });
 });
 
-/** What is held when the machine says something by hand while the host asks. */
+/** Probes two free addresses while the other machine sends `frames`, and returns the conflicts. */
 async function whileSaying(
   scene: Scene,
   frames: (raw: RawLink) => readonly Buffer[],
@@ -144,7 +144,11 @@ test("if two hosts probe at the same time, the one with the lower MAC address wi
   await onWire(async (scene) => {
     const probes = (mac: MacAddress) => () => [probeFrame(mac, free4), probeFrame(mac, free6)];
     assert.deepEqual(await whileSaying(scene, probes(machineMac)), []);
-    assert.deepEqual(await whileSaying(scene, probes(hostMac)), [], "a switch that sends back what it hears");
+    assert.deepEqual(
+      await whileSaying(scene, probes(hostMac)),
+      [],
+      "ignores our own probes reflected by a switch",
+    );
     assert.deepEqual(await whileSaying(scene, probes(lowerMac)), [
       { address: free4, mac: lowerMac },
       { address: free6, mac: lowerMac },
@@ -153,7 +157,7 @@ test("if two hosts probe at the same time, the one with the lower MAC address wi
   });
 });
 
-test("any ARP packet from the address is a claim, except with a VLAN tag", async () => {
+test("treats any untagged ARP packet from the probed address as a conflict", async () => {
   await onWire(async (scene) => {
     const hop = { from: machineMac, to: broadcastMac };
     const request = { operation: "request", sender: free4, target: "192.0.2.200" } as const;
@@ -165,7 +169,7 @@ test("any ARP packet from the address is a claim, except with a VLAN tag", async
   });
 });
 
-test("fifty simultaneous probes share two sockets, and each gets its own answers", async () => {
+test("fifty concurrent probes share two sockets and get separate results", async () => {
   await onWire(async ({ host, machine }) => {
     const addresses = Array.from({ length: 50 }, (_, i) => parseAddress(`192.0.2.${100 + i}`));
     for (const [i, one] of addresses.entries())
@@ -184,7 +188,7 @@ test("fifty simultaneous probes share two sockets, and each gets its own answers
         addresses.map((one) => prober.probe(link, { addresses: [one, free6], ours: [], windowMs: 200 })),
       );
     const expected = addresses.map((address, i) => (i % 2 === 0 ? [{ address, mac: machineMac }] : []));
-    // A machine that was too busy to answer in time is asked again.
+    // Retry in case replies were late under load.
     let found = await answers();
     for (let i = 0; i < 20 && found.flat().length < 25; i++) found = await answers();
     assert.deepEqual(found, expected);
@@ -193,10 +197,10 @@ test("fifty simultaneous probes share two sockets, and each gets its own answers
 });
 
 for (const count of [61, 200, 2000]) {
-  test(`${count} addresses asked for at once fit into what the smallest sockets hold, and are told apart`, async () => {
+  test(`probes ${count} addresses concurrently with a small optmem_max and keeps the results separate`, async () => {
     await onWire(async (scene) => {
       const { host, machine } = scene;
-      const limit = "/proc/sys/net/core/optmem_max"; // of a namespace, from Linux 6.8 on
+      const limit = "/proc/sys/net/core/optmem_max"; // per namespace since Linux 6.8
       host.run(() => {
         if (existsSync(limit)) writeFileSync(limit, "20480");
       });
@@ -205,7 +209,7 @@ for (const count of [61, 200, 2000]) {
         const hop = { from: machineMac, to: broadcastMac };
         const said = () => {
           raw.send(arp(hop, { operation: "reply", sender: four(count - 1), target: "192.0.2.200" }));
-          // Of two that probe, the lower goes on.
+          // When two hosts probe for the same address, the lower MAC wins.
           raw.send(probeFrame(lowerMac, six(count - 1)));
         };
         const four = (i: number) => parseAddress(`10.1.${i >> 8}.${i & 255}`);
@@ -229,7 +233,7 @@ for (const count of [61, 200, 2000]) {
   });
 }
 
-test("a filter for more than 60 addresses accepts claims to any address and has a constant length", () => {
+test("falls back to a fixed-size socket filter for more than 60 addresses", () => {
   const filterOf = (family: 4 | 6, count: number) =>
     claimFilter(
       1,
@@ -241,12 +245,13 @@ test("a filter for more than 60 addresses accepts claims to any address and has 
   for (const family of [4, 6] as const) {
     assert.ok(filterOf(family, 61).length < filterOf(family, 2).length + 8 * 8);
     assert.deepEqual(filterOf(family, 61), filterOf(family, 2000));
-    // The most that a filter which names addresses can come to in the kernel: instructions of 8 bytes, of each at most three.
+    // The largest per-address filter must fit in optmem_max, even if the kernel expands each 8-byte
+    // instruction into three.
     assert.ok(2 * 3 * filterOf(family, 60).length < 20_480);
   }
 });
 
-test("a guard defends its addresses, and finds hosts that take them", async () => {
+test("a guard defends its addresses and detects hosts that claim them", async () => {
   await onWire(async ({ host, machine }) => {
     const lower = new AddressProber(host.fd, systemClock); // hostMac is lower than machineMac
     const link = linkOf(host.path, "w0");
@@ -262,7 +267,7 @@ test("a guard defends its addresses, and finds hosts that take them", async () =
         { address: free6, mac: hostMac },
       ],
     );
-    assert.deepEqual(guard.held(), [], "it is told, and gives up");
+    assert.deepEqual(guard.held(), [], "the other host backs off");
     const raw = RawLink.open(machine.path, "w0");
     try {
       const hop = { from: machineMac, to: broadcastMac };
@@ -278,11 +283,11 @@ test("a guard defends its addresses, and finds hosts that take them", async () =
     ]);
     guard.end();
     guard.end();
-    while (packetSockets(host) > 0) await systemClock.sleep(1); // they close on another thread
+    while (packetSockets(host) > 0) await systemClock.sleep(1); // closed on another thread
   });
 });
 
-test("a guard on a removed link finds no conflict", async () => {
+test("a guard on a deleted link reports no conflicts", async () => {
   await onWire(async ({ host }) => {
     const prober = new AddressProber(host.fd, systemClock);
     const asked = { addresses: [free4], ours: [] };
@@ -294,9 +299,9 @@ test("a guard on a removed link finds no conflict", async () => {
   });
 });
 
-test("an aborted probe ends at once, and leaves no socket, multicast group or flag behind", async () => {
+test("aborting a probe stops it immediately and leaks no socket, multicast group or link flag", async () => {
   await onWire(async ({ host, probe }) => {
-    const group = "3333ff000077"; // of the solicited node of free6
+    const group = "3333ff000077"; // solicited-node group of free6
     const groups = () => host.run(() => readFileSync("/proc/thread-self/net/dev_mcast", "utf8"));
     const controller = new AbortController();
     const during: string[] = [];
@@ -309,12 +314,12 @@ test("an aborted probe ends at once, and leaves no socket, multicast group or fl
     await assert.rejects(probe(request, clock), { code: "ABORTED" });
     assert.equal(during.length, 3);
     for (const one of during) assert.ok(one.includes(group));
-    while (packetSockets(host) > 0) await systemClock.sleep(1); // they close on another thread
+    while (packetSockets(host) > 0) await systemClock.sleep(1); // closed on another thread
     assert.ok(!groups().includes(group));
   });
 });
 
-test("a probe ends without an error if its link goes down or is removed", async () => {
+test("a probe completes without error if its link goes down or is deleted", async () => {
   await onWire(async ({ host, probe }) => {
     const down = passingClock(() => host.exec("ip", "link", "set", "w0", "down"));
     assert.deepEqual(await probe({ addresses: [free4, free6] }, down), []);
@@ -331,18 +336,18 @@ test("a probe ends without an error if its link goes down or is removed", async 
   });
 });
 
-test("a flood of other frames hides no answer", async () => {
+test("detects a reply during a flood of unrelated frames", async () => {
   await onWire(async (scene) => {
     const hop = { from: machineMac, to: broadcastMac };
     const other = arp(hop, { operation: "request", sender: "198.51.100.1", target: "198.51.100.2" });
     const own = arp(hop, { operation: "reply", sender: free4, target: "192.0.2.200" });
-    // More than the socket could hold, if they came into it.
+    // Enough frames to overflow the socket buffer if they weren't filtered out.
     const flood = () => [...Array.from({ length: 3000 }, () => other), own];
     assert.deepEqual(await whileSaying(scene, flood), [{ address: free4, mac: machineMac }]);
   });
 });
 
-test("a probe works on the parent of macvlan links", async () => {
+test("probing works on a macvlan parent link", async () => {
   await onWire(async (scene) => {
     const { host } = scene;
     for (const [name, mode] of [

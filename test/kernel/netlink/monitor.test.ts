@@ -62,7 +62,7 @@ test("events arrive without a flush", async () => {
   });
 });
 
-test("dropped messages are reported as an overrun, after the messages that were kept", async () => {
+test("reports an overrun after delivering the messages that fit in the buffer", async () => {
   await withNetns(1, async ([ns]) => {
     const { monitor, names } = listen(ns, 4096);
     await monitor.pause();
@@ -78,7 +78,7 @@ test("dropped messages are reported as an overrun, after the messages that were 
   });
 });
 
-test("close() ends the thread and closes every descriptor, also during many events", async () => {
+test("close() stops the thread and closes every descriptor, even during a burst of events", async () => {
   await withNetns(1, async ([ns]) => {
     const first = listen(ns);
     await first.monitor.close();
@@ -90,12 +90,12 @@ test("close() ends the thread and closes every descriptor, also during many even
       await Promise.all(open.map(({ monitor }) => monitor.close()));
       assert.equal(threads(), before.threads);
     }
-    // The sockets of ns.netlink() close with the namespace.
+    // The five ns.netlink() sockets stay open until the namespace is removed.
     assert.equal(pipes() - 5, before.fds);
   });
 });
 
-test("after close() there are no more events, and pending calls resolve", async () => {
+test("after close(), no events are delivered and further calls resolve", async () => {
   await withNetns(1, async ([ns]) => {
     const { monitor, names } = listen(ns);
     ns.netlink().request(bridges(10));
@@ -109,7 +109,7 @@ test("after close() there are no more events, and pending calls resolve", async 
   });
 });
 
-test("an unknown group or namespace is refused, and no descriptor stays open", async () => {
+test("rejects an invalid multicast group or namespace without leaking a descriptor", async () => {
   await withNetns(1, async ([ns]) => {
     const before = pipes();
     const open = (options: { groups: number[]; netnsFd: number }) =>
@@ -126,7 +126,7 @@ test("an unknown group or namespace is refused, and no descriptor stays open", a
   });
 });
 
-test("the monitor thread does not delay the exit of the process", () => {
+test("the monitor thread does not block process exit", () => {
   const file = new URL("../../../src/kernel/netlink/monitor.js", import.meta.url).href;
   const program = `
     const { NetlinkMonitor } = await import(${JSON.stringify(file)});

@@ -17,7 +17,7 @@ test("drain() returns the messages since the last call", async () => {
       const names = () => [...socket.drain()].map((message) => decodeLink(message)?.name);
       assert.deepEqual(names(), []);
       ns.netlink().request([bridge("a"), bridge("b")]);
-      // Each message holds only until the next one, which is why it is decoded on the way.
+      // A message is only valid until the next one is read, so decode while iterating.
       const told: (string | undefined)[] = [];
       for (const message of socket.drain()) told.push(decodeLink(message)?.name);
       assert.deepEqual(told, ["a", "b"]);
@@ -28,7 +28,7 @@ test("drain() returns the messages since the last call", async () => {
   });
 });
 
-test("drain() throws once after an overrun, then returns later messages", async () => {
+test("a listener socket fails with ENOBUFS once after an overrun, then receives again", async () => {
   await withNetns(1, ([ns]) => {
     const fd = ns.run(() => openListener(NETLINK_ROUTE, [RTNLGRP_LINK], 4096));
     try {

@@ -27,14 +27,14 @@ const ours: readonly NetlinkRequest[] = [
   xfrm.deletePolicy({ ...hosts, ...packets }),
 ];
 
-/** Returns type, flags and body, without the flags that the socket adds and without padding at the end. */
+/** Returns the type, flags and body, ignoring socket-added flags and trailing padding. */
 function comparable(hex: string): string {
   const flags = Number.parseInt(hex.slice(12, 14), 16) & ~(NLM_F_REQUEST | NLM_F_ACK);
   const body = hex.slice(16).replace(/(00)*$/, "");
   return `${hex.slice(8, 12)} ${flags} ${hex.slice(14, 16)} ${body}`;
 }
 
-test("requests to XFRM and generic netlink are those of ip and genl", () => {
+test("XFRM and generic netlink requests match those sent by ip and genl", () => {
   const captured = JSON.parse(readFixture("probes.json")) as RequestFixture[]; // written by capture-probes.mjs
   assert.equal(captured.length, ours.length);
   for (const [i, { command, request }] of captured.entries()) {

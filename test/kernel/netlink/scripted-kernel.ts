@@ -2,26 +2,26 @@ import { NetlinkSocket } from "../../../src/kernel/netlink/socket.ts";
 import { Writer } from "../../../src/kernel/netlink/wire.ts";
 import * as sys from "../../../src/kernel/syscalls.ts";
 
-/** A message that the scripted kernel answers with: a body of nothing, or of an errno for types 2 and 3. */
+/** A scripted reply. `errno` applies to NLMSG_ERROR (type 2) and NLMSG_DONE (type 3). */
 export interface ScriptedMessage {
-  /** The first request on the socket has 1. */
+  /** Sequence numbers start at 1 on each socket. */
   readonly sequence: number;
   readonly type: number;
   readonly flags?: number;
   readonly errno?: number;
 }
 
-/** A netlink socket whose other end is the test. */
+/** A netlink socket whose replies come from the test instead of the kernel. */
 export interface ScriptedKernel {
   readonly socket: NetlinkSocket;
-  /** Lays ready one datagram, to be received in its turn. */
+  /** Queues one reply datagram. */
   answer(messages: readonly ScriptedMessage[]): void;
 }
 
 const answerTimeoutMs = 50;
 let used = 0;
 
-/** Runs `work` with a netlink socket that talks to nobody but the test. */
+/** Runs `work` with a fake netlink socket backed by a pair of Unix sockets. */
 export async function withScriptedKernel(work: (kernel: ScriptedKernel) => void): Promise<void> {
   const name = `weft-test-${process.pid}-${used++}`;
   const near = boundDatagramSocket(`${name}-near`);

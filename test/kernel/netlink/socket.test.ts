@@ -21,7 +21,7 @@ import { withScriptedKernel } from "./scripted-kernel.ts";
 
 const bridge = (name: string) => createLink({ name, kind: { kind: "bridge" } });
 
-test("the results of a batch are in order, and a refused request does not stop the others", async () => {
+test("returns batch results in order and continues past a rejected request", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     const outcomes = socket.request([
@@ -39,7 +39,7 @@ test("the results of a batch are in order, and a refused request does not stop t
   });
 });
 
-test("an error contains the call, its object and the kernel's own message", async () => {
+test("errors include the call, the object and the kernel's extended ACK message", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     const request = createLink({ name: "x", kind: { kind: "other", name: "nosuchkind" } });
@@ -51,13 +51,13 @@ test("an error contains the call, its object and the kernel's own message", asyn
         return true;
       },
     );
-    // The MTU, behind header and ifinfomsg and an eight-byte name.
+    // Here the invalid attribute (the MTU) follows the header, the ifinfomsg and an 8-byte name.
     const [outcome] = socket.request([changeLink("lo", { mtu: 0xffffffff })]);
     assert.equal(outcome?.errnoName, "EINVAL");
   });
 });
 
-test("other processes cannot send messages to weft's sockets", () =>
+test("other processes cannot send messages to weft's netlink sockets", () =>
   withNetns(1, ([ns]) => {
     ns.netlink();
     const listener = inNetnsAt(ns.path, () => openListener(NETLINK_ROUTE, [], 4096));
@@ -83,7 +83,7 @@ test("other processes cannot send messages to weft's sockets", () =>
     }
   }));
 
-test("a batch of a thousand messages gets all answers", async () => {
+test("returns a result for every request in a batch of 1,000", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     const add = (i: number) =>
@@ -94,9 +94,9 @@ test("a batch of a thousand messages gets all answers", async () => {
   });
 });
 
-test("more errors than the receive buffer holds cause ENOBUFS, and the socket still works", async () => {
+test("throws ENOBUFS when errors overflow the receive buffer, then recovers", async () => {
   await withNetns(1, ([ns]) => {
-    // A descriptor of our own, to give it little room.
+    // Open the socket manually so that we can shrink its receive buffer.
     const fd = ns.run(() => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_ROUTE));
     sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_RCVBUF, 4096);
     const socket = NetlinkSocket.adopt(fd);
@@ -117,7 +117,7 @@ test("more errors than the receive buffer holds cause ENOBUFS, and the socket st
   });
 });
 
-test("slow requests run in order, and block other requests of the socket", async () => {
+test("requestSlow() calls run in order, and synchronous calls throw while one is pending", async () => {
   await withNetns(1, async ([ns]) => {
     const socket = ns.netlink();
     const order: string[] = [];
@@ -143,7 +143,7 @@ test("slow requests run in order, and block other requests of the socket", async
   });
 });
 
-test("slow requests of different sockets run at the same time", async () => {
+test("requestSlow() calls on different sockets run concurrently", async () => {
   await withNetns(1, async ([ns]) => {
     const sockets = Array.from({ length: 8 }, () => ns.netlink());
     const results = await Promise.all(
@@ -154,7 +154,7 @@ test("slow requests of different sockets run at the same time", async () => {
   });
 });
 
-test("a slow request that cannot be sent is rejected and does not block the next one", async () => {
+test("a requestSlow() call that fails to encode does not block the next one", async () => {
   await withNetns(1, async ([ns]) => {
     const socket = ns.netlink();
     const torn: NetlinkRequest = { ...bridge("x"), body: () => assert.fail("torn") };
@@ -174,7 +174,7 @@ const dumpRequest: NetlinkRequest = {
 };
 const typeOf = (message: NetlinkMessage) => message.type;
 
-test("an inconsistent dump (NLM_F_DUMP_INTR) is requested again", async () => {
+test("retries an interrupted dump (NLM_F_DUMP_INTR)", async () => {
   await withScriptedKernel(({ socket, answer }) => {
     answer([
       { sequence: 1, type: 16, flags: 0x12 },
@@ -189,7 +189,7 @@ test("an inconsistent dump (NLM_F_DUMP_INTR) is requested again", async () => {
   });
 });
 
-test("a dump that fails throws the errno of its last message", async () => {
+test("a failed dump throws the errno from its final message", async () => {
   await withScriptedKernel(({ socket, answer }) => {
     answer([
       { sequence: 1, type: 16 },
@@ -202,7 +202,7 @@ test("a dump that fails throws the errno of its last message", async () => {
   });
 });
 
-test("a dump is read to its end even if a message cannot be decoded", async () => {
+test("drains a dump even if a message fails to decode", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     socket.request(Array.from({ length: 50 }, (_, i) => bridge(`b${i}`)));
@@ -214,7 +214,7 @@ test("a dump is read to its end even if a message cannot be decoded", async () =
   });
 });
 
-test("a missing answer is an error, and a late answer is ignored", async () => {
+test("times out on a missing reply and ignores it if it arrives later", async () => {
   await withScriptedKernel(({ socket, answer }) => {
     assert.throws(
       () => socket.request([bridge("a")]),

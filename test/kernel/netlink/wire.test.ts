@@ -15,7 +15,7 @@ const integers: readonly (readonly [wire.FixedCodec<number>, number, number])[] 
   [wire.u32be, 0, 0xffffffff],
 ];
 
-test("integers survive encoding and decoding, and have the right size", () => {
+test("round-trips integers at their declared size", () => {
   for (const [codec, min, max] of integers) {
     fc.assert(
       fc.property(fc.integer({ min, max }), (value) => {
@@ -30,7 +30,7 @@ test("integers survive encoding and decoding, and have the right size", () => {
     fc.assert(fc.property(big, (value) => assert.equal(codec.read(wire.encode(codec, value)), value)));
 });
 
-test("texts, flags and bytes survive encoding and decoding", () => {
+test("round-trips strings, flags and byte arrays", () => {
   const text = fc.string({ unit: "grapheme" }).filter((value) => !value.includes("\0"));
   fc.assert(fc.property(text, (value) => assert.equal(wire.text.read(wire.encode(wire.text, value)), value)));
   fc.assert(
@@ -42,7 +42,7 @@ test("texts, flags and bytes survive encoding and decoding", () => {
   assert.equal(wire.encode(wire.flag, true).length, 0);
 });
 
-test("a struct has its members in order, with padding", () => {
+test("encodes struct fields in order, with padding", () => {
   const codec = wire.struct({ first: wire.u8, hole: wire.padding(1), second: wire.u16be, third: wire.u32be });
   assert.equal(codec.size, 8);
   const bytes = wire.encode(codec, { first: 1, second: 0x203, third: 0x4050607 });
@@ -50,7 +50,7 @@ test("a struct has its members in order, with padding", () => {
   assert.deepEqual(codec.read(bytes), { first: 1, second: 0x203, third: 0x4050607 });
 });
 
-test("attributes survive encoding and decoding, without absent and undeclared ones", () => {
+test("round-trips netlink attributes, skipping absent and unknown ones", () => {
   const inner = attributes({
     flag: attribute(1, wire.flag),
     list: attribute(2, attributeList(7, wire.u8, { nested: false })),
@@ -82,7 +82,7 @@ test("attributes survive encoding and decoding, without absent and undeclared on
   );
 });
 
-test("truncated attributes and messages are refused", () => {
+test("rejects truncated attributes and messages", () => {
   const codec = attributes({ number: attribute(5, wire.u32) });
   const bytes = wire.encode(codec, { number: 1 });
   assert.throws(() => codec.read(bytes.subarray(0, 6)), RangeError);
@@ -93,7 +93,7 @@ test("truncated attributes and messages are refused", () => {
   assert.throws(() => [...readMessages(writer.finish().subarray(0, 18))], RangeError);
 });
 
-test("enumerated values are read as names, unknown ones as numbers", () => {
+test("decodes known enum values as names and unknown ones as numbers", () => {
   const codec = enumerated(wire.u16, { one: 1, two: 2 });
   assert.equal(codec.read(wire.encode(codec, "two")), "two");
   assert.equal(codec.read(wire.encode(codec, 2)), "two");

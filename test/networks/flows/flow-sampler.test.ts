@@ -6,7 +6,7 @@ import { parseAddress } from "../../../src/core/index.ts";
 import { FlowSampler, type SamplerParts } from "../../../src/networks/flows/flow-sampler.ts";
 import { RecordScene } from "../../cnm/policies/record-scene.ts";
 
-/** `web` may reach nobody, and `db` is open. `look` returns a sampler's next reports in words. */
+/** Sets up a sampler where `web` is isolated and `db` is open. `look` returns new reports as text. */
 function sampled(max?: number) {
   const scene = new RecordScene();
   const { context } = scene;
@@ -20,7 +20,7 @@ function sampled(max?: number) {
     judge: () => scene.judge(),
   };
   const parts = { controller: { policies }, clock: context.clock, hostnameOf: () => "east" };
-  const sampler = new FlowSampler(parts as unknown as SamplerParts, { isAlone: true }); // it reads no other part
+  const sampler = new FlowSampler(parts as unknown as SamplerParts, { isAlone: true }); // uses no other deps
   const look = async () =>
     (await sampler.look()).map((one) =>
       one.Type === "flow"
@@ -30,7 +30,7 @@ function sampled(max?: number) {
   return { scene, web, look };
 }
 
-test("a look leaves out cut connections and the kernels' talk about multicast groups", async () => {
+test("omits connections blocked by policy and IGMP or MLD traffic", async () => {
   const { scene, look } = sampled();
   const flows = (
     [
@@ -53,7 +53,7 @@ test("a look leaves out cut connections and the kernels' talk about multicast gr
   assert.deepEqual(await look(), ["0 db east -/icmp 1", "0 db 203.0.113.1 -/47 1"]);
 });
 
-test("a refusal is reported with what it has gained, and says if it is allowed now", async () => {
+test("reports new denials since the last sample, and notes if the traffic is now allowed", async () => {
   const { scene, web, look } = sampled();
   const count = (packets: number) => {
     scene.facts.elements.set("refused4", [
@@ -77,7 +77,7 @@ test("a refusal is reported with what it has gained, and says if it is allowed n
   ]);
 });
 
-test("warns once when the host has more connections than it reads", async () => {
+test("warns once when the host has more connections than the sampling limit", async () => {
   const { scene, look } = sampled(2);
   const tuple = { protocol: 1, source: parseAddress("203.0.113.1"), destination: parseAddress("192.0.2.1") };
   const flows = [1, 2, 3].map((id) => ({ id, status: 0, original: tuple, reply: tuple }));

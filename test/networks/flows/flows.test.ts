@@ -13,7 +13,7 @@ function wordsOf(report: FlowReport): string {
   return `${Node}: ${From.Name} ${To.Name}:${Port} ${Verdict} ${Count} ${Bytes} ${Reason}`.trim();
 }
 
-/** Begins to read the flows on a host. `taken` returns those that have come since its last call. */
+/** Starts reading flows on a host. `taken` returns the reports received since its last call. */
 function reader({ scene }: Scene, query: Partial<FlowQuery> = {}, on = 1) {
   const end = new AbortController();
   const lines: string[] = [];
@@ -27,7 +27,7 @@ function reader({ scene }: Scene, query: Partial<FlowQuery> = {}, on = 1) {
   return { end: () => end.abort(), taken: () => scene.pass(3).then(() => lines.splice(0).sort()) };
 }
 
-test("a manager hears each flow once, with names and the deciding policy, and a worker hears its own", async () => {
+test("a manager reports each flow once with names and policy, and a worker reports only local flows", async () => {
   const world = await policyScene();
   const { scene, apply, flow, address } = world;
   await apply([
@@ -59,7 +59,7 @@ test("a manager hears each flow once, with names and the deciding policy, and a 
   assert.deepEqual(await reader(world, {}, 2).taken(), [allowed, "host2: db api:80 allowed 1 -"]);
 });
 
-test("a follower hears what is new, and only while it listens does conntrack see the network", async () => {
+test("follow mode streams new flows and enables bridge conntrack only while active", async () => {
   const world = await policyScene();
   const { scene, flow, sandboxes, during } = world;
   const { facts, kernel } = scene.host(1);
@@ -86,7 +86,7 @@ test("a follower hears what is new, and only while it listens does conntrack see
   assert.equal(isTracked(), false);
 });
 
-test("a refusal names the container that had the address then, and a silent node is named", async () => {
+test("attributes a denial to the address's owner at the time, and reports unreachable nodes", async () => {
   const world = await policyScene();
   const { scene, apply, address, sandboxes, during } = world;
   await apply([dbPolicy]);
@@ -128,7 +128,7 @@ test("a refusal names the container that had the address then, and a silent node
     assert.match((await reader(world, { follow }).taken()).join(), /missing host2 it is /);
 });
 
-test("filters take names, services, slots, addresses and ports", () => {
+test("filters flows by name, service, task slot, address and port", () => {
   const passes = (query: Partial<FlowQuery>) => flowFilter({ denied: false, ...query })(sampleFlow);
   const [right, wrong] = [
     [

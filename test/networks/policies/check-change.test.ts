@@ -11,7 +11,7 @@ const survey: Survey = {
   ...{ warnings: [], cut: [], silent: [] },
 };
 
-test("a change is judged by the containers, policies and obstacles of its own networks", () => {
+test("validates a policy change only against the networks it affects", () => {
   const moved = { ...db, network: "other", tests: [{ from: {}, expect: "deny" as const }] };
   const open = { ...db, name: "open", ingress: [{}] };
   const warnings = (more: Partial<Survey>) =>
@@ -28,7 +28,7 @@ test("a change is judged by the containers, policies and obstacles of its own ne
   assert.throws(() => checkChange([], { put: [db, db], remove: [] }, survey), /two policies have this name/);
 });
 
-test("an overlay with the option lan takes no policy", () => {
+test("rejects a policy for an overlay with the lan option", () => {
   const put = [{ name: "db", network: "app", select: {} }];
   const check = (driver: string, lan: string) =>
     refuseByOptions(put, [{ name: "app", driver, options: { lan } }]);

@@ -10,7 +10,7 @@ import { dbPolicy, policyScene } from "./policy-scene.ts";
 
 const webIsDenied = { from: { labels: { role: "web" } }, port: 5432, expect: "deny" } as const;
 
-test("when apply returns, all nodes that answer enforce the policy, and the others are named", async () => {
+test("apply waits for all reachable nodes to enforce the policy and lists the unreachable ones", async () => {
   const { scene, apply, closedOn, address, during } = await policyScene();
   const [manager, worker] = [scene.host(1), scene.host(2)];
   assert.deepEqual((await apply([dbPolicy], { DryRun: true })).Changes, [{ Name: "db", Action: "created" }]);
@@ -58,7 +58,7 @@ test("when apply returns, all nodes that answer enforce the policy, and the othe
   );
 });
 
-test("a change that breaks any test is refused with all reasons, and changes nothing", async () => {
+test("rejects a change that breaks a policy test, lists every failure and applies nothing", async () => {
   const { scene, apply, during } = await policyScene();
   const { policies } = scene.host(1);
   const closed: Policy = { name: "closed", network: "front", select: {}, ingress: [] };
@@ -89,7 +89,7 @@ test("a change that breaks any test is refused with all reasons, and changes not
   await during(policies.removePolicies(["closed", "guard"]));
 });
 
-test("a policy that cannot hold is refused, and what stays open is named", async () => {
+test("rejects an unenforceable policy and warns about networks that remain open", async () => {
   const { scene, apply, during, sandboxes } = await policyScene();
   const worker = scene.host(2);
   await during(sandboxes.db.connect(await during(worker.controller.createNetwork("bridge", "side"))));
@@ -122,7 +122,7 @@ test("a policy that cannot hold is refused, and what stays open is named", async
   );
 });
 
-test("a host has policies of its own, which outlast their network and its cluster", async () => {
+test("local policies survive deleting their network and leaving the cluster", async () => {
   const { scene, apply, during, run, closedOn, address } = await policyScene();
   const worker = scene.host(2);
   const side = await during(worker.controller.createNetwork("bridge", "side"));
@@ -147,7 +147,7 @@ test("a host has policies of its own, which outlast their network and its cluste
   );
 });
 
-test("a policy follows its network from the host to the cluster, and no other takes its name", async () => {
+test("policy names are unique across scopes, and a policy can move to the cluster with its network", async () => {
   const { scene, apply, during } = await policyScene();
   const { controller, node, policies } = scene.host(1);
   const side = await during(controller.createNetwork("bridge", "side"));
@@ -170,7 +170,7 @@ test("a policy follows its network from the host to the cluster, and no other ta
   );
 });
 
-test("other nodes reach only the port of a task to which the routing mesh leads", async () => {
+test("lets other nodes reach a task only on its routing mesh target port", async () => {
   const { scene, apply } = await policyScene();
   await scene.serve("shop", { Replicas: 2, Ports: [{ Published: 8080, Target: 80, Protocol: "udp" }] });
   await apply([{ name: "all", network: "front", select: {}, ingress: [] }]);
@@ -191,7 +191,7 @@ test("other nodes reach only the port of a task to which the routing mesh leads"
   assert.deepEqual([port, verdict(80), verdict(81)], [["udp", "80"], "allowed", "denied"]);
 });
 
-test("a dry run lists the open connections that the change would cut, each once", async () => {
+test("a dry run lists the open connections that the change would block, without duplicates", async () => {
   const { scene, apply, flow } = await policyScene();
   await apply([{ ...dbPolicy, ingress: [{ ports: [5432, 80] }] }]);
   const flows = [
@@ -216,7 +216,7 @@ test("a dry run lists the open connections that the change would cut, each once"
   );
 });
 
-test("a stack brings its policies, which hold before its first task and go with it", async () => {
+test("enforces a stack's policies before its first task starts and removes them with the stack", async () => {
   const { scene, during, closedOn } = await policyScene();
   const { node, policies } = scene.host(1);
   const services = new HostServices(node, scene.manager.clock, async () => "", policies);

@@ -11,7 +11,7 @@ const reason =
 const withAdvice = `${reason}: use an overlay network without this option`;
 const refusal = { code: "POLICY_REJECTED", details: { problems: [`policy db: network: ${withAdvice}`] } };
 
-test("apply and a stack refuse a policy for a lan network, and its matrix and its view say why", async () => {
+test("apply and stack deploy reject a policy on a lan network, and matrix and inspect explain why", async () => {
   const scene = await ServiceScene.create(1);
   const during = <T>(work: Promise<T>) => scene.cluster.during(work);
   const { node, policies, controller } = scene.host(1);

@@ -3,7 +3,7 @@ import type { conntrack } from "../../../src/kernel/netlink/index.ts";
 import type { Policy } from "../../../src/policy/index.ts";
 import { ServiceScene } from "../../cluster/node/service-scene.ts";
 
-/** Only the container with the role api may reach the port 5432 of that with the role db. */
+/** Allows ingress to role=db containers only from role=api, on port 5432. */
 export const dbPolicy: Policy = {
   name: "db",
   network: "front",
@@ -11,7 +11,10 @@ export const dbPolicy: Policy = {
   ingress: [{ from: [{ labels: { role: "api" } }], ports: [5432] }],
 };
 
-/** Two hosts in memory. The manager has the containers `web` and `api`, and the worker has `db`. Each has its name as its role. */
+/**
+ * An in-memory cluster with the containers `web` and `api` on the manager and `db` on the worker. Each
+ * container's `role` label is its name.
+ */
 export async function policyScene() {
   const scene = await ServiceScene.create(2);
   const during = <T>(work: Promise<T>) => scene.cluster.during(work);
@@ -36,7 +39,7 @@ export async function policyScene() {
     ...{ scene, during, run, address, sandboxes },
     apply: (Policies: Policy[], { DryRun = false, on = 1 } = {}) =>
       during(scene.host(on).policies.applyPolicies({ Policies, DryRun })),
-    /** Returns the addresses that a host's kernel closes for ingress. */
+    /** Returns the addresses for which a host's kernel restricts ingress. */
     closedOn: (number: number) =>
       scene
         .host(number)
@@ -44,7 +47,7 @@ export async function policyScene() {
         .flatMap(({ object }) =>
           object.kind === "nft-element" && object.set === "ingress4" ? object.element.key : [],
         ),
-    /** Returns conntrack's entry of a connection with TCP between two containers. */
+    /** Builds the conntrack entry for a TCP connection between two containers. */
     flow(
       id: number,
       client: string,

@@ -44,7 +44,7 @@ export const ids = {
   virtual: virtualIdOf(serviceId, networkId),
 };
 
-/** Fields of a task. Those of the spec and the status are merged. */
+/** Task overrides. `spec` and `status` are merged rather than replaced. */
 export type TaskFields = Partial<Omit<FilledTask, "spec" | "status">> & {
   readonly spec?: Partial<FilledTask["spec"]>;
   readonly status?: Partial<FilledTask["status"]>;
@@ -54,7 +54,7 @@ function withFields(task: FilledTask, { spec, status, ...fields }: TaskFields): 
   return { ...task, ...fields, spec: { ...task.spec, ...spec }, status: { ...task.status, ...status } };
 }
 
-/** Returns a task of the service `web` on the network `front`, which a manager has just given to the node. */
+/** Returns a newly assigned task of service `web` on network `front`. */
 export function taskRecord(fields: TaskFields = {}, spec: Partial<ServiceSpecInput> = {}): FilledTask {
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
   const { container, health, ...settings } = taskSettings(
@@ -84,20 +84,20 @@ export function taskRecord(fields: TaskFields = {}, spec: Partial<ServiceSpecInp
   return withFields(task, fields);
 }
 
-/** A container that does what the test says, and tells the scene what the agent does to it. */
+/** A fake container that the test controls. It logs the agent's actions to the fixture. */
 class ScriptedContainer {
-  /** Undefined while it runs. */
+  /** The exit code, or undefined while running. */
   status: number | null | undefined;
   healthStatus = 0;
   isOomKilled = false;
   isConnected = true;
-  /** An engine removes the endpoints of a container that has ended, and tells of the end later. */
+  /** Separate from `status` because an engine removes endpoints before it reports the exit. */
   hasEndpoints = true;
   backend: Backend | undefined;
   lines: readonly string[] = [];
   #ended = new AbortController();
 
-  /** Lets the agent's waits fail, as a restart of the engine does. */
+  /** Fails the agent's pending `wait` calls, simulating an engine restart. */
   interrupt(): void {
     this.#ended.abort();
     this.#ended = new AbortController();
@@ -124,15 +124,15 @@ class ScriptedContainer {
     };
     const { lines } = this;
     return {
-      pid: this.status === undefined ? 4_194_304 : undefined, // no process has this id
-      endpoints: () => (this.hasEndpoints ? [endpoint as unknown as Endpoint] : []), // the agent uses nothing else of an endpoint
+      pid: this.status === undefined ? 4_194_304 : undefined, // an unused PID
+      endpoints: () => (this.hasEndpoints ? [endpoint as unknown as Endpoint] : []), // the agent uses only these members
       wait: async (signal) => {
         if (this.status === undefined) await once(this.#ended.signal, "abort", { signal });
-        return this.status === undefined ? assert.fail("the engine has ended") : this.status;
+        return this.status === undefined ? assert.fail("the engine exited") : this.status;
       },
       wasOomKilled: async () => this.isOomKilled,
       exec: async () => this.healthStatus,
-      execAttached: () => assert.fail("the agent starts no program for a client"),
+      execAttached: () => assert.fail("unexpected attached exec"),
       async *output() {
         for (const Text of lines) yield { Time: "", Stream: "stdout", Text };
       },
@@ -145,34 +145,34 @@ class ScriptedContainer {
   }
 }
 
-/** A real agent with real records, in virtual time. The test plays the manager and the executor. */
+/** Runs a real agent and node records in virtual time, against a fake manager and executor. */
 export class AgentScene {
   readonly time = new VirtualTime();
   readonly clock = new DaemonLife(this.time).clock;
   readonly jobs = testJobs(this.clock, [], { bytes: () => Uint8Array.of(0) });
   readonly records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
-  /** The test asks this node as its own daemon would. */
+  /** Lets tests query this node as its local daemon would. */
   readonly questions = new Questions({
     ...{ records: this.records, clock: this.clock, random: systemRandom, hostname: () => "" },
     ...{ manager: () => assert.fail(), managers: () => assert.fail() },
   });
   readonly containers = new Map<string, ScriptedContainer>();
-  /** What the agent has done, each with the time in ms. */
+  /** The agent's actions, each prefixed with the time in ms. */
   readonly #story: string[] = [];
-  /** The errors of the next calls. */
+  /** Errors to inject into subsequent calls. */
   readonly faults: { start?: unknown; find?: unknown; catchUp?: unknown; manager?: unknown } = {};
-  /** The data of each task's secrets. */
+  /** Secret contents by task ID. */
   readonly secretFiles = new Map<string, readonly string[]>();
-  /** The tasks as the executor got them. */
+  /** The tasks passed to the executor's `start`. */
   readonly started: FilledTask[] = [];
-  /** Gets each image. */
+  /** Called for each image pull. */
   onPull: Executor["pull"] = async () => {};
   unusedImages: readonly UnusedImage[] = [];
-  /** The manager's response for every image. */
+  /** Whether the fake manager reports images as still needed. */
   retainsImages = false;
-  /** Prepares each new container. */
+  /** Called for each new container, so that a test can configure it. */
   onStart = async (_container: ScriptedContainer) => {};
-  /** What listens in each container. */
+  /** The listening sockets reported for every container. */
   listeners: readonly Listener[] = [];
   readonly agent: TaskAgent;
 
@@ -182,7 +182,7 @@ export class AgentScene {
     const node = {
       records: this.records,
       questions: this.questions,
-      managers: manager as unknown as ClusterNode["managers"], // the agent uses nothing else
+      managers: manager as unknown as ClusterNode["managers"], // the agent uses only `call`
       networks: { catchUp: async () => this.#throw(this.faults.catchUp) },
     };
     const start = (task: FilledTask) =>
@@ -203,7 +203,7 @@ export class AgentScene {
     });
   }
 
-  /** Returns a scene whose host is a node, and knows the service. The agent has not started yet. */
+  /** Creates a fixture with cluster membership and a service record. Does not start the agent. */
   static async create({ vips = ["10.0.0.2"], ports = [] as MeshPort[] } = {}): Promise<AgentScene> {
     const scene = new AgentScene();
     const credentials = { certificate: "", key: "", ca: "" };
@@ -226,12 +226,12 @@ export class AgentScene {
     return scene;
   }
 
-  /** Lets a record arrive. null deletes it. */
+  /** Delivers a record to the node. A null value deletes it. */
   async put({ folder }: { readonly folder: string }, key: string, value: unknown): Promise<void> {
     await this.records.take({ Complete: false, Records: { [folder + key]: value } });
   }
 
-  /** Lets a task arrive with its template. null deletes both. */
+  /** Delivers a task and its template to the node. Pass null as `fields` to delete both. */
   async putTask(task: FilledTask, fields: TaskFields | null = {}): Promise<void> {
     const { container, ports, secrets, health, ...record } = withFields(task, fields ?? {});
     const template = {
@@ -252,14 +252,14 @@ export class AgentScene {
     await this.records.take({ Complete: false, Records });
   }
 
-  /** Gives a task a container, as an earlier daemon would have. */
+  /** Adds a container for a task, as if a previous daemon had started it. */
   addContainer(task: string): ScriptedContainer {
     const container = new ScriptedContainer();
     this.containers.set(task, container);
     return container;
   }
 
-  /** Lets the time pass, and returns what the agent has done since the last call. */
+  /** Advances virtual time and returns the agent's actions since the last call. */
   async after(ms: number): Promise<readonly string[]> {
     await this.time.run(ms);
     return this.#story.splice(0);
@@ -316,7 +316,7 @@ export class AgentScene {
     };
   }
 
-  /** Records reports as a manager does. */
+  /** Handles the agent's RPCs and applies its task reports as a manager would. */
   async #answer(route: unknown, body: unknown): Promise<unknown> {
     this.#throw(this.faults.manager);
     if (route === isImageRetained) return { Retained: this.retainsImages };

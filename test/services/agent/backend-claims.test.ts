@@ -13,7 +13,7 @@ const id = (number: number) => number.toString(16).padEnd(64, "0") as Id; // 64 
 const [nodeId, network, webId] = [id(1), id(2), id(3)];
 const web = virtualIdOf(webId, network);
 const vtep = parseAddress("192.0.2.1");
-const node = { id: nodeId, labels: { "weft.weight": "3" } } as unknown as NodeRecord; // the check reads no other fields
+const node = { id: nodeId, labels: { "weft.weight": "3" } } as unknown as NodeRecord; // only these fields are read
 
 function endpoint(number: number, weight?: number, service = web): RemoteRecord {
   const way = { addresses: [], macAddress: parseMac("06:00:00:00:00:01"), vtep };
@@ -27,7 +27,7 @@ function endpoint(number: number, weight?: number, service = web): RemoteRecord 
   };
 }
 
-/** Checks endpoints of a node that has two tasks of `web` that serve, and one that stops. */
+/** Validates a node's endpoints. By default it has two serving `web` tasks and one stopping. */
 async function judge(
   endpoints: readonly RemoteRecord[],
   { counts = { serving: 2, stopping: 1 }, previous = [] as RemoteRecord[], goodbye = "" } = {},
@@ -50,7 +50,7 @@ async function judge(
   return { kept, reasons, weights: kept.map(({ backend }) => backend?.weight) };
 }
 
-test("a node has as many backends as tasks, each with the recorded weight", async () => {
+test("limits a node's backends to its task count and applies the recorded weight", async () => {
   const claimed = (weights: readonly number[], service = web) =>
     weights.map((weight, i) => endpoint(i + 10, weight, service));
   assert.deepEqual((await judge(claimed([100, 0, 1, 1]))).weights, [3, 0, 3, 0]);
@@ -60,7 +60,7 @@ test("a node has as many backends as tasks, each with the recorded weight", asyn
     assert.deepEqual((await judge(claimed([1, 0], other))).weights, [undefined, undefined]);
 });
 
-test("however many backends a node announces, each task has at most one that serves and one that does not", async () => {
+test("accepts at most one serving and one non-serving backend per task", async () => {
   for (const [announced, expected] of [
     ["11111111", "11000---"],
     ["00000000", "000-----"],
@@ -77,8 +77,8 @@ test("however many backends a node announces, each task has at most one that ser
   }
 });
 
-test("backends that have ended give way to one that has served more lately, in any order", async () => {
-  // Each pair has the weight that the node announces, and the weight that counted before.
+test("keeps the most recently serving backend when a node announces too many", async () => {
+  // Each pair is [announced weight, previously accepted weight].
   const latestFirst = [
     [1, 3],
     [0, 3],

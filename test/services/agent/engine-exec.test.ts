@@ -17,7 +17,7 @@ const program = ExecCreate.parse({ Args: ["sh"], Env: ["A=b"], User: "7" });
 const frame = (stream: number, text: string) =>
   Buffer.from([stream, 0, 0, 0, 0, 0, 0, text.length, ...Buffer.from(text)]);
 
-/** Returns an engine with one program in `state`. `serve` gets the program's connection. */
+/** Starts a fake engine with one exec in `state`. `serve` receives the upgraded connection. */
 async function engineWith(t: TestContext, state: object, serve: (connection: Duplex) => void) {
   const posts = new Map<string, unknown>();
   const server = createServer(async (request, response) => {
@@ -34,7 +34,7 @@ async function engineWith(t: TestContext, state: object, serve: (connection: Dup
   return { api: new EngineApi(socket), posts };
 }
 
-test("the engine gets the program and the end of its input, and its frames become the two outputs", async (t) => {
+test("sends the exec config and stdin EOF to the engine, and demultiplexes stdout and stderr", async (t) => {
   const { api, posts } = await engineWith(t, { Running: false, Pid: 0, ExitCode: 3 }, (connection) =>
     connection.resume().once("end", () => {
       const frames = Buffer.concat([frame(1, "out"), frame(2, "err")]);
@@ -55,7 +55,7 @@ test("the engine gets the program and the end of its input, and its frames becom
   });
 });
 
-test("a program that ends before its input does loses no output", async (t) => {
+test("loses no output when the process exits before reading all of stdin", async (t) => {
   const { api } = await engineWith(t, { Running: false, Pid: 0, ExitCode: 0 }, (connection) =>
     connection.once("readable", () => connection.write(frame(1, "last"), () => connection.destroy())),
   );
@@ -68,7 +68,7 @@ test("a program that ends before its input does loses no output", async (t) => {
   );
 });
 
-test("a program with a terminal gets sizes and signals, and SIGHUP when its client goes", async (t) => {
+test("forwards resizes and signals to a TTY process, and sends SIGHUP on client disconnect", async (t) => {
   const script = "trap 'echo usr1' USR1; echo ready; while :; do sleep 0.02; done";
   const child = spawn("sh", ["-c", script], { detached: true });
   t.after(() => child.kill("SIGKILL"));
@@ -79,7 +79,7 @@ test("a program with a terminal gets sizes and signals, and SIGHUP when its clie
     (connection) => child.stdout.pipe(connection),
   );
   const process = await execByEngine(api, "c1", program, { columns: 90, rows: 30 });
-  await until("it has its first size", () => posts.has("/exec/e1/resize?h=30&w=90"));
+  await until("the initial terminal size is set", () => posts.has("/exec/e1/resize?h=30&w=90"));
   await process.resize({ columns: 100, rows: 50 });
   assert.ok(posts.has("/exec/e1/resize?h=50&w=100"));
   await process.kill("SIGUSR1");

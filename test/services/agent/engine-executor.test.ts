@@ -13,7 +13,7 @@ function taskOn(...networks: readonly string[]): FilledTask {
     Command: { Args: ["sleep"] },
     Networks: networks.map((Network) => ({ Network })),
   });
-  // The executor reads nothing else of a task.
+  // The executor reads only these task fields.
   return {
     name: "web.1",
     container,
@@ -23,7 +23,7 @@ function taskOn(...networks: readonly string[]): FilledTask {
 }
 
 dockerTest(
-  "weft publishes a task's ports on each of its networks, and needs no other network in Docker",
+  "enables port publishing on every task network and rejects a conflicting Docker network",
   async (_docker, host) => {
     host.engine.networks.set("1", { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
     for (const name of ["alike", "back"]) await host.createNetwork(name);
@@ -39,7 +39,7 @@ dockerTest(
   },
 );
 
-dockerTest("an engine gets a task's fixed addresses on each of its networks", async (_docker, host) => {
+dockerTest("passes a task's static IPs to the engine for each network", async (_docker, host) => {
   await host.createNetwork("back");
   const task = taskOn();
   const Networks = [
@@ -61,7 +61,7 @@ dockerTest("an engine gets a task's fixed addresses on each of its networks", as
   );
 });
 
-dockerTest("the sandbox of an engine's task is no task of weft's own runtime", async (_docker, host) => {
+dockerTest("the built-in runtime ignores tasks run by an external engine", async (_docker, host) => {
   const Labels = { [taskLabel]: "t1" };
   await host.engines.createAttachment(
     Attach.parse({
@@ -73,11 +73,11 @@ dockerTest("the sandbox of an engine's task is no task of weft's own runtime", a
     }),
   );
   const { registry, manager } = host.containers;
-  const executor = new RuntimeExecutor({ registry, manager } as RuntimeExecutorInit); // it needs the rest only for a task that it finds
+  const executor = new RuntimeExecutor({ registry, manager } as RuntimeExecutorInit); // the rest is needed only once a task is found
   assert.deepEqual([await executor.tasks(), await executor.find("t1")], [[], undefined]);
 });
 
-dockerTest("a user's container is no task, whatever labels it has", async (_docker, host) => {
+dockerTest("ignores a user's container even if it has a task label", async (_docker, host) => {
   const [own, copied] = ["a".repeat(64), "b".repeat(64)];
   const container = (name: string, task: string) => ({
     Id: name,
@@ -95,12 +95,12 @@ dockerTest("a user's container is no task, whatever labels it has", async (_dock
   );
 });
 
-engineTest("the tasks of Podman do not count as gone while its socket is", async (host) => {
+engineTest("does not treat Podman tasks as removed while the Podman socket is missing", async (host) => {
   await host.createNetwork("app");
   const podmanSocket = "/not/there";
   const executor = new EngineExecutor({ podmanSocket } as HostEngines, host.controller, {
     tryMount: async () => {},
-  }); // it reads nothing else of the engines
+  }); // only `podmanSocket` is read
   const serve = (name: string) =>
     host.controller
       .sandbox(name)
@@ -111,7 +111,7 @@ engineTest("the tasks of Podman do not count as gone while its socket is", async
   await host.engines.createAttachment(
     Attach.parse({ Container: "c1", Name: "web", Netns: "/run/netns/web", Endpoint: { Network: "app" } }),
   );
-  assert.deepEqual(await executor.tasks(), [], "neither container is a task of Podman");
+  assert.deepEqual(await executor.tasks(), [], "neither container is a Podman task");
   await serve("web");
   await assert.rejects(executor.tasks(), /its socket \/not\/there is gone/);
   await assert.rejects(executor.find("t1"), { code: "ENGINE" });

@@ -10,7 +10,7 @@ function configOf(spec: Partial<ServiceSpecInput>) {
   return JSON.parse(JSON.stringify(containerConfig(taskRecord({}, spec))));
 }
 
-test("a task that chooses nothing keeps the image's command and stop signal, and the engine's log", () => {
+test("defaults to the image's command and stop signal and the engine's log config", () => {
   const { Cmd, StopSignal, Entrypoint, Healthcheck, HostConfig } = configOf({
     Container: { Command: { Image: "box" }, NetworkMode: "host" },
   });
@@ -21,14 +21,14 @@ test("a task that chooses nothing keeps the image's command and stop signal, and
   assert.deepEqual([Healthcheck, HostConfig.NetworkMode], [{ Test: ["NONE"] }, "host"]);
 });
 
-test("the address of a port reaches the engine", () => {
+test("passes a published port's host address to the engine", () => {
   const { HostConfig } = configOf({
     Ports: [{ HostAddress: "::1", Published: 81, Target: 80, Mode: "host" }],
   });
   assert.deepEqual(HostConfig.PortBindings, { "80/tcp": [{ HostIp: "::1", HostPort: "81" }] });
 });
 
-test("a task's ports, mounts, volumes and limits reach the engine", () => {
+test("passes ports, mounts, volumes and resource limits to the engine", () => {
   const Mounts = [
     { Type: "bind", Source: "/a", Target: "/1", CreateSource: true, ReadOnly: true },
     { Type: "bind", Source: "/b", Target: "/2" },
@@ -61,7 +61,7 @@ test("a task's ports, mounts, volumes and limits reach the engine", () => {
   });
 });
 
-test("output is read alike however it is cut into chunks", async () => {
+test("parses log output regardless of chunk boundaries", async () => {
   const frame = (stream: number, text: string) =>
     Buffer.concat([Buffer.of(stream, 0, 0, 0, 0, 0, 0, Buffer.byteLength(text)), Buffer.from(text)]);
   for (const [bytes, isTerminal, second] of [
@@ -77,7 +77,7 @@ test("output is read alike however it is cut into chunks", async () => {
     }
 });
 
-test("a task's entry point, devices, options of mounts and log driver reach the engine", () => {
+test("passes the entrypoint, devices, mount options and log driver to the engine", () => {
   const { Entrypoint, HostConfig } = configOf({
     Container: {
       Command: {

@@ -26,7 +26,10 @@ const inspected = (State: object) => ({
   State: { Running: true, Pid: 4_194_304, Status: "running", ExitCode: 0, OOMKilled: false, ...State },
 });
 
-/** Returns an executor whose Podman gives these answers, by method and path. A number is a failure. Other requests get `{}`. */
+/**
+ * Returns an executor backed by a fake Podman. Responses are keyed by method and path, and a number is an
+ * HTTP error status. All other requests get `{}`.
+ */
 async function podmanWith(t: TestContext, answers: Readonly<Record<string, unknown>>) {
   const requests: string[] = [];
   const server = createServer(({ method, url = "" }, response) => {
@@ -50,10 +53,10 @@ function executorAt(podmanSocket: string): EngineExecutor {
   const controller = { containers: () => [], own: () => new MemoryStore() };
   return new EngineExecutor({ podmanSocket } as HostEngines, controller as unknown as Controller, {
     tryMount: async () => {},
-  }); // the executor uses nothing else
+  }); // only these members are used
 }
 
-test("a host without an engine has no tasks, and says how to get an engine", async () => {
+test("lists no tasks and fails to start one when no engine is installed", async () => {
   const executor = executorAt("/not/there");
   assert.deepEqual([await executor.tasks(), await executor.find(task.id)], [[], undefined]);
   await assert.rejects(executor.start(task), { code: "ENGINE_NOT_FOUND" });
@@ -64,7 +67,7 @@ for (const [Name, pulled] of [
   ["host:5000/box", "host:5000/box:latest"],
   ["box:1", "box:1"],
 ] as const)
-  test(`the missing image ${Name} is pulled as ${pulled}`, async (t) => {
+  test(`pulls missing image ${Name} as ${pulled}`, async (t) => {
     const { executor, requests } = await podmanWith(t, {
       [`GET /images/${Name}/json`]: 404,
       "GET /images/json": [],
@@ -82,7 +85,7 @@ for (const [Name, pulled] of [
     );
   });
 
-test("a pull that fails says why, also if it fails late", async (t) => {
+test("reports why a pull failed, even if it fails mid-stream", async (t) => {
   for (const answer of [500, '{"status":"pulling"}\n{"error":"no"}\n']) {
     const { executor } = await podmanWith(t, {
       "GET /images/box/json": 404,
@@ -96,7 +99,7 @@ test("a pull that fails says why, also if it fails late", async (t) => {
   }
 });
 
-test("a container that does not start is removed", async (t) => {
+test("removes a container that fails to start", async (t) => {
   const { executor, requests } = await podmanWith(t, {
     "POST /containers/create": { Id: "c1" },
     "POST /containers/c1/start": 500,
@@ -105,7 +108,7 @@ test("a container that does not start is removed", async (t) => {
   assert.deepEqual([requests.length, requests.at(-1)], [3, "DELETE /containers/c1?force=1&v=1"]);
 });
 
-test("a running container has its image's health check, runs programs, gives its output, and stops", async (t) => {
+test("a running container inherits the image health check and supports exec, logs and stop", async (t) => {
   const { executor, requests } = await podmanWith(t, {
     "GET /containers/json": listed,
     "GET /containers/c1/json": inspected({ OOMKilled: true }),
@@ -147,7 +150,7 @@ test("a running container has its image's health check, runs programs, gives its
   ]);
 });
 
-test("a container that has ended has its status at once, and one that never ran has none", async (t) => {
+test("wait returns immediately with the exit code, or null if the container never ran", async (t) => {
   for (const [Status, expected] of [
     ["exited", 4],
     ["created", null],
@@ -165,7 +168,7 @@ test("a container that has ended has its status at once, and one that never ran 
   }
 });
 
-test("a volume that the engine has with other options is refused before the container exists", async (t) => {
+test("rejects a volume that already exists in the engine with different options", async (t) => {
   const Options = { type: "tmpfs", device: "tmpfs" };
   const volume = { Name: "data", Options, Labels: {} };
   for (const [found, expected] of [

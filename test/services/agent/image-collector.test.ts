@@ -52,7 +52,7 @@ test("keeps the image of a task that has not started yet", async () => {
   assert.equal(scene.unusedImages.length, 1);
 });
 
-test("a task that arrives during a removal pulls after it", async () => {
+test("delays a new task's pull until an in-progress image removal finishes", async () => {
   const scene = await withUnusedImage();
   const imagesAtPull: number[] = [];
   scene.onPull = async () => void imagesAtPull.push(scene.unusedImages.length);
@@ -62,7 +62,7 @@ test("a task that arrives during a removal pulls after it", async () => {
   assert.deepEqual(imagesAtPull, [0]);
 });
 
-test("a failed removal does not block the others", async () => {
+test("keeps removing images after one removal fails", async () => {
   const scene = await withUnusedImage();
   scene.unusedImages = [{ id: "stuck", names: [], remove: () => assert.fail("busy") }, ...scene.unusedImages];
   await scene.after(70 * minute);

@@ -8,7 +8,7 @@ const listening = (address: string) => [
 ];
 const onLoopback = "it listens on 127.0.0.1:80 only";
 
-/** Returns a scene with a task whose port 80 is published, after its start. */
+/** Returns a fixture with a just-started task that publishes port 80. */
 async function starting(fields: TaskFields = {}): Promise<AgentScene> {
   const scene = await AgentScene.create({ ports: [{ protocol: "tcp", hostPort: 8080, port: 80 }] });
   await scene.putTask(taskRecord(fields));
@@ -17,14 +17,14 @@ async function starting(fields: TaskFields = {}): Promise<AgentScene> {
   return scene;
 }
 
-test("a task takes connections as soon as it listens on its published port", async () => {
+test("routes traffic to a task as soon as it listens on its published port", async () => {
   const scene = await starting();
   assert.deepEqual(await scene.after(5000), []);
   scene.listeners = listening("0.0.0.0");
   assert.deepEqual(await scene.after(100_000), ["5100 weight 1", "5100 running"]);
 });
 
-test("a task that listens elsewhere says so, runs in the end, and takes its remark back", async () => {
+test("warns about a loopback-only listener, runs the task after 30 s and keeps the warning current", async () => {
   const scene = await starting();
   scene.listeners = listening("127.0.0.1");
   assert.deepEqual(await scene.after(40_000), [
@@ -38,7 +38,7 @@ test("a task that listens elsewhere says so, runs in the end, and takes its rema
   assert.deepEqual(await scene.after(60_000), ["102000 running: it listens on no port, so not on 80"]);
 });
 
-test("a task that must listen takes no connections until it does", async () => {
+test("routes no traffic to a mustListen task until its port is open", async () => {
   const scene = await starting({ spec: { mustListen: { except: ["80/udp"] } } });
   scene.listeners = listening("127.0.0.1");
   assert.deepEqual(await scene.after(100_000), [
@@ -49,7 +49,7 @@ test("a task that must listen takes no connections until it does", async () => {
   assert.deepEqual(await scene.after(10_000), ["102000 weight 1", "102000 running"]);
 });
 
-test("a port that was closed before the update holds a task up only for the usual time", async () => {
+test("waits only the default 30 s for a port that was already closed before the update", async () => {
   const scene = await starting({ spec: { mustListen: { except: ["80/tcp"] } } });
   assert.deepEqual(await scene.after(40_000), [
     "30000 weight 1",
@@ -57,7 +57,7 @@ test("a port that was closed before the update holds a task up only for the usua
   ]);
 });
 
-test("a task that ends before it listens never counts as running", async () => {
+test("never reports a task as running if it exits before listening", async () => {
   const scene = await starting();
   const [container = assert.fail()] = scene.containers.values();
   container.hasEndpoints = false;

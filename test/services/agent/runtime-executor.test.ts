@@ -10,7 +10,7 @@ import { taskRecord } from "./agent-scene.ts";
 const { signal } = new AbortController();
 
 containerTest(
-  "weft's own runtime starts a task, finds it by its label, reads its output, and removes it",
+  "the built-in runtime starts a task, finds it by label, reads its logs and removes it",
   async (fixture) => {
     const queries: unknown[] = [];
     const host = {

@@ -18,14 +18,14 @@ async function started(task = taskRecord(), prepare = (_scene: AgentScene) => {}
   await scene.putTask(task);
   prepare(scene);
   scene.agent.start();
-  const container = () => scene.containers.get(task.id) ?? assert.fail("it has no container");
+  const container = () => scene.containers.get(task.id) ?? assert.fail("the task has no container");
   return { scene, task, container };
 }
 
-/** Reports that come during a request share the next one, so only the last report of a moment is sure. */
+/** Reports made during an RPC are coalesced, so only the last one is guaranteed to be sent. */
 const lastOf = (story: readonly string[]) => story.at(-1);
 
-test("a task starts, takes connections, drains before it stops, and is removed with its record", async () => {
+test("starts a task, routes traffic to it, drains it before stopping and removes it when deleted", async () => {
   const { scene, task } = await started();
   const story = await scene.after(10_000);
   assert.deepEqual(
@@ -38,7 +38,7 @@ test("a task starts, takes connections, drains before it stops, and is removed w
   assert.deepEqual(await scene.after(0), ["20000 remove"]);
 });
 
-test("a task of a service without a VIP drains for as long as its address may be cached", async () => {
+test("extends the drain period by the DNS TTL for a service without a VIP", async () => {
   const { scene, task } = await started(taskRecord(), () => {}, { vips: [] });
   await scene.after(0);
   await scene.putTask(task, { status: { state: "running" }, spec: { desiredState: "shutdown" } });
@@ -51,7 +51,7 @@ for (const [status, report] of [
   [137, "failed: exited with code 137 (killed, possibly out of memory)"],
   [null, "failed: stopped without an exit code, possibly because the node rebooted"],
 ] as const)
-  test(`a task whose command ends with ${status} is reported, and its container stays for its output`, async () => {
+  test(`reports exit code ${status} and keeps the container for its logs`, async () => {
     const { scene, container } = await started();
     await scene.after(0);
     container().exit(status);
@@ -66,7 +66,7 @@ test("a failed task reports an out-of-memory kill", async () => {
   assert.deepEqual(await scene.after(0), ["0 failed: exited with code 137 (out of memory)"]);
 });
 
-test("the next daemon takes a running task up, and neither starts nor reports it again", async () => {
+test("adopts a running task after a daemon restart without restarting or re-reporting it", async () => {
   const task = taskRecord({ status: { state: "running" } }, { Health });
   const { scene } = await started(task, (one) => {
     one.addContainer(task.id).isConnected = false;
@@ -74,33 +74,33 @@ test("the next daemon takes a running task up, and neither starts nor reports it
   assert.deepEqual(await scene.after(60_000), ["0 weight 1"]);
 });
 
-test("a container that a crash has left before the report is not started twice", async () => {
+test("reuses a container that was started but not reported before a daemon crash", async () => {
   const task = taskRecord({ status: { state: "preparing" } });
   const { scene } = await started(task, (one) => void one.addContainer(task.id));
   const story = await scene.after(0);
   assert.deepEqual([story.includes("0 start"), lastOf(story)], [false, "0 running"]);
 });
 
-test("a task whose container has gone has failed, and an ended task is never started", async () => {
+test("fails a task whose container is missing, and never starts a finished task", async () => {
   const { scene } = await started(taskRecord({ status: { state: "running" } }));
   await scene.putTask(taskRecord({ status: { state: "failed" } }));
   assert.deepEqual(await scene.after(0), ["0 failed: somebody removed its container"]);
 });
 
-test("an orphaned task that still runs says so once", async () => {
+test("reports a still-running orphaned task exactly once", async () => {
   const task = taskRecord({ status: { state: "orphaned" } });
   const { scene } = await started(task, (one) => void one.addContainer(task.id));
   assert.deepEqual(await scene.after(60_000), ["0 weight 1", "0 running"]);
 });
 
-test("a container without a record is stopped and removed, whatever its label says", async () => {
+test("stops and removes a container with no task record, even if its label is malformed", async () => {
   const scene = await AgentScene.create();
   scene.addContainer("any text");
   scene.agent.start();
   assert.deepEqual(await scene.after(0), ["0 stop", "0 remove"]);
 });
 
-test("a task takes connections only while it is healthy", async () => {
+test("routes traffic to a task only while it is healthy", async () => {
   const { scene, container } = await started(taskRecord({}, { Health }), (one) => {
     one.onStart = async (created) => {
       created.healthStatus = 1;
@@ -117,7 +117,7 @@ test("a task takes connections only while it is healthy", async () => {
   ]);
 });
 
-test("a task that never gets healthy or never gets its networks fails without any connection", async () => {
+test("fails a task that never becomes healthy or connected, without routing traffic to it", async () => {
   for (const [fault, end] of [
     [{ healthStatus: 1 }, "4062.5 failed: unhealthy: health check exited with code 1"],
     [{ isConnected: false }, "30000 failed: its engine has not connected it to weft's networks"],
@@ -130,7 +130,7 @@ test("a task that never gets healthy or never gets its networks fails without an
   }
 });
 
-test("a backend follows its node's weight", async () => {
+test("updates the backend weight when the node weight changes", async () => {
   const { scene } = await started();
   await scene.after(0);
   await scene.put(nodeTable, ids.node, nodeRecord(ids.node, { labels: { "weft.weight": "5" } }));
@@ -138,14 +138,14 @@ test("a backend follows its node's weight", async () => {
 });
 
 for (const step of ["start", "catchUp"] as const)
-  test(`an error of ${step} rejects the task, with a message that a manager takes`, async () => {
+  test(`rejects the task with a truncated error message when ${step} fails`, async () => {
     const { scene } = await started(taskRecord(), (one) => {
       one.faults[step] = new Error("x".repeat(600));
     });
     assert.equal(lastOf(await scene.after(60_000)), `0 rejected: ${"x".repeat(500)}`);
   });
 
-test("a task waits for a manager however long, and doctor lists it only until it runs again", async () => {
+test("retries a task indefinitely while no manager is reachable, and lists it as failing until it runs", async () => {
   const { scene } = await started(taskRecord(), (one) => {
     one.faults.start = away;
   });
@@ -157,7 +157,7 @@ test("a task waits for a manager however long, and doctor lists it only until it
   assert.deepEqual(scene.jobs.failing(), []);
 });
 
-test("a task whose disk is full is tried again, and has failed after 20 errors", async () => {
+test("retries on a full disk and fails the task after 20 errors", async () => {
   const { scene } = await started(taskRecord(), (one) => {
     one.faults.start = new WeftError("DISK_FULL", "no room");
   });
@@ -169,7 +169,7 @@ test("a task whose disk is full is tried again, and has failed after 20 errors",
   ]);
 });
 
-test("a report waits for a manager, and a restored manager hears it again", async () => {
+test("retries a report until a manager is reachable, and resends it after a manager restore", async () => {
   const { scene, task } = await started(taskRecord(), (one) => {
     one.faults.manager = away;
   });
@@ -180,7 +180,7 @@ test("a report waits for a manager, and a restored manager hears it again", asyn
   assert.deepEqual(await scene.after(0), ["20000 running"]);
 });
 
-test("eight tasks start at a time, and a request has at most 40 reports", async () => {
+test("starts at most 8 tasks concurrently and sends at most 40 reports per request", async () => {
   const scene = await AgentScene.create();
   for (let i = 0; i < 50; i++) await scene.putTask(taskRecord());
   scene.onStart = () => scene.clock.sleep(1000);
@@ -191,7 +191,7 @@ test("eight tasks start at a time, and a request has at most 40 reports", async 
   assert.equal(count(await scene.after(10_000), " running"), 50);
 });
 
-test("the end of the daemon leaves the tasks alone", async () => {
+test("leaves tasks running when the daemon stops", async () => {
   const { scene, task } = await started();
   await scene.after(0);
   scene.agent.close();
@@ -199,7 +199,7 @@ test("the end of the daemon leaves the tasks alone", async () => {
   assert.deepEqual([await scene.after(60_000), scene.jobs.failing()], [[], []]);
 });
 
-test("a running task survives short outages of its engine, however many they are", async () => {
+test("a running task survives repeated short engine outages", async () => {
   const task = taskRecord({ status: { state: "running" } });
   const { scene, container } = await started(task, (one) => void one.addContainer(task.id));
   await scene.after(0);
@@ -213,7 +213,7 @@ test("a running task survives short outages of its engine, however many they are
   }
 });
 
-test("a task's secrets come before its start and go with its end, and those of forgotten tasks go at once", async () => {
+test("writes secrets before a task starts, removes them on exit and cleans up stale ones", async () => {
   const scene = await AgentScene.create();
   const secrets = [{ secret: ids.service, target: "/run/secrets/key", uid: 0, gid: 0, mode: 0o444 }];
   const [task, other] = [taskRecord({ secrets }), taskRecord()];
@@ -230,7 +230,7 @@ test("a task's secrets come before its start and go with its end, and those of f
   assert.deepEqual([...scene.secretFiles.keys()], [other.id]);
 });
 
-test("an engine runs only tasks with an image, only if it was added, and none that weft has begun", async () => {
+test("uses an added engine only for image-based tasks not already in the built-in runtime", async () => {
   for (const [Command, isAdded, isBegun, expected] of [
     [{ Image: "box" }, true, false, "engine"],
     [{ Image: "box" }, false, false, "runtime"],
@@ -253,7 +253,7 @@ test("an engine runs only tasks with an image, only if it was added, and none th
   }
 });
 
-test("a pull gets the task's login, and one that hangs holds up neither other images nor the end of a task", async () => {
+test("pulls with the task's credentials, and a hung pull does not block other images or shutdown", async () => {
   const scene = await AgentScene.create();
   const withImage = (Image: string, fields: TaskFields = {}) =>
     taskRecord(fields, { Container: { Command: { Image }, Networks: [{ Network: "front" }] } });
@@ -278,7 +278,7 @@ test("a pull gets the task's login, and one that hangs holds up neither other im
   assert.equal(lastOf(await scene.after(0)), "1000 shutdown");
 });
 
-test("the volumes of a node's tasks are those whose files an executor keeps", async () => {
+test("lists only the named local volumes of image-based tasks", async () => {
   const scene = await AgentScene.create();
   const volume = (Source: string, Options = {}) =>
     ({ Type: "volume", Source, Target: `/${Source}x`, Volume: { Options } }) as const;

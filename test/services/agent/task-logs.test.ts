@@ -4,7 +4,7 @@ import { newId, systemRandom } from "../../../src/core/index.ts";
 import { type LogRequest, logsQuestion, longestLine } from "../../../src/services/protocol.ts";
 import { AgentScene, ids, taskRecord } from "./agent-scene.ts";
 
-/** Returns a scene with a running task that has written `lines`, and a function that asks for them. */
+/** Returns a fixture whose running task has logged `lines`, and a function to request its logs. */
 async function withOutput(lines: readonly string[]) {
   const scene = await AgentScene.create();
   const task = taskRecord({ status: { state: "running" } });
@@ -25,7 +25,7 @@ async function withOutput(lines: readonly string[]) {
   return { scene, task, ask, texts, reader };
 }
 
-test("a node sends each line once, cuts long lines, and ends its answer", async () => {
+test("sends each log line once, splits long lines and ends the response", async () => {
   const { scene, task, ask, texts } = await withOutput(["one", "", "x".repeat(longestLine + 1)]);
   await ask();
   await scene.putTask(task);
@@ -33,13 +33,13 @@ test("a node sends each line once, cuts long lines, and ends its answer", async 
   assert.deepEqual(texts, ["one", "", "x".repeat(longestLine), "x", "(end)"]);
 });
 
-test("a node sends nothing of other services", async () => {
+test("does not send logs from other services", async () => {
   const { ask, texts } = await withOutput(["secret"]);
   await ask({ service: newId(systemRandom) });
   assert.deepEqual(texts, ["(end)"]);
 });
 
-test("a reader that follows gets a new task's output once the task has a container, until the reader goes", async () => {
+test("follow mode picks up logs from new tasks until the client disconnects", async () => {
   const { scene, ask, texts, reader } = await withOutput(["early"]);
   await ask({ follow: true });
   scene.onStart = async (container) => {
@@ -54,7 +54,7 @@ test("a reader that follows gets a new task's output once the task has a contain
   assert.deepEqual(texts, ["early", "late"]);
 });
 
-test("the reader learns why output is missing", async () => {
+test("tells the client why logs are missing", async () => {
   const { scene, ask, texts } = await withOutput(["one"]);
   await scene.after(0);
   scene.faults.find = new Error("Docker does not answer");

@@ -34,7 +34,7 @@ function executorWith(...volumes: Partial<StoredVolume>[]): Executor {
   };
 }
 
-test("a node classifies each mount by what it really is", async () => {
+test("classifies each mount by its actual backing storage", async () => {
   for (const [mount, existing, kind] of [
     [bind("/etc"), [], "directory"],
     [bind("/etc", { ReadOnly: true }), [], "disposable"],
@@ -59,12 +59,12 @@ test("a node classifies each mount by what it really is", async () => {
   );
 });
 
-test("an image's volume is reported unless exactly that path is mounted", () => {
+test("reports an image volume as unmounted unless its exact path is mounted", () => {
   assert.equal(unmountedVolumes(taskWith(volume()), ["/data/", "/data/db", "/logs"]), "/data/db, /logs");
   assert.equal(unmountedVolumes(taskWith(volume()), ["/data"]), undefined);
 });
 
-test("a node reports which copies are empty, and which engine would use them", async (t) => {
+test("reports which volume copies are empty and which engine would use them", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "weft-volumes-"));
   t.after(() => rmSync(root, { recursive: true }));
   mkdirSync(join(root, "empty"));
@@ -83,7 +83,7 @@ test("a node reports which copies are empty, and which engine would use them", a
   );
 });
 
-test("a held task is prepared, and starts only when the hold is lifted", async () => {
+test("prepares a held task but does not start it until the hold is lifted", async () => {
   const scene = await AgentScene.create();
   const task = taskRecord({ spec: { isHeld: true } });
   await scene.putTask(task);

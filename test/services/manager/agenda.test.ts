@@ -1,4 +1,5 @@
-// The orchestrator decides only about the slots that its agenda names. These tests compare that with a look at everything.
+// The orchestrator reconciles only the slots in its work queue. These tests check that the result matches a
+// full reconciliation.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -126,7 +127,7 @@ async function happen(world: ServiceWorld, event: Event): Promise<unknown> {
   }
 }
 
-/** Returns what a manager would write that has just read a copy of the records, and looks at all slots in one decision. */
+/** Returns the writes a fresh manager would make by reconciling all slots on a copy of the store. */
 async function writesOfFreshLook(world: ServiceWorld, leadsSince: number) {
   const copy = new MemoryStore();
   await writeInPieces(copy, [...world.store.range("")]);
@@ -148,7 +149,7 @@ async function writesOfFreshLook(world: ServiceWorld, leadsSince: number) {
   return writes;
 }
 
-/** Compares the records that follow from the tasks with a count of all tasks. */
+/** Checks the template and backend tables against values recomputed from all tasks. */
 function checkDerivedRecords({ store }: ServiceWorld): void {
   const tasks = taskTable.list(store);
   assert.deepEqual(
@@ -174,10 +175,10 @@ function checkDerivedRecords({ store }: ServiceWorld): void {
 }
 
 for (const [title, slice] of [
-  ["the usual slices", usualSlice],
-  ["tiny slices", { slots: 2, looksAtNodes: 1, retries: 1 }],
+  ["default batches", usualSlice],
+  ["tiny batches", { slots: 2, looksAtNodes: 1, retries: 1 }],
 ] as const)
-  test(`after the decisions in ${title}, a look at everything finds nothing to change`, async () => {
+  test(`a full reconciliation changes nothing after incremental reconciliation in ${title}`, async () => {
     const story = fc.array(fc.tuple(event, fc.constantFrom(0, 500, 500, 1500)), {
       minLength: 10,
       maxLength: 40,
@@ -205,7 +206,7 @@ for (const [title, slice] of [
     });
   });
 
-test("slices give each task the node that one decision about everything gives it", async () => {
+test("batched scheduling places tasks on the same nodes as a single full pass", async () => {
   const placesWith = async (slice: Slice) => {
     const world = new ServiceWorld("slices", slice);
     for (let i = 0; i < 7; i++) await world.addNode({ machine });
@@ -224,7 +225,7 @@ test("slices give each task the node that one decision about everything gives it
   );
 });
 
-/** Returns a world with two services of 20 tasks on four nodes, and an agenda on which nothing is due. */
+/** Returns a four-node cluster with two services of 20 tasks each and an empty work queue. */
 async function atRest() {
   const world = await worldOf(4);
   await world.put({ Replicas: 20 });
@@ -240,7 +241,7 @@ async function atRest() {
   return { world, due };
 }
 
-test("a report concerns one slot, a node's change the slots of its tasks, and a service's change its own slots", async () => {
+test("queues only the slots affected by a task report, node change or service change", async () => {
   const { world, due } = await atRest();
   await world.fail(world.running.find(({ name }) => name.startsWith("db.")) ?? assert.fail());
   assert.deepEqual(due(), [["db", 1]]);
@@ -256,7 +257,7 @@ test("a report concerns one slot, a node's change the slots of its tasks, and a 
   assert.deepEqual(due(), [["web", 26]]);
 });
 
-test("a large service is placed in slices, and a small one does not wait for its end", async () => {
+test("schedules a large service in batches without starving a small one", async () => {
   const world = await worldOf(3);
   await world.put({ Replicas: 1000 });
   await world.services.create(
@@ -275,7 +276,7 @@ test("a large service is placed in slices, and a small one does not wait for its
   );
 });
 
-test("the slots of a decision that the store has refused stay due", async (t) => {
+test("keeps slots queued when the transaction fails", async (t) => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2 });
   const transact = world.store.transact.bind(world.store);
@@ -290,12 +291,12 @@ test("the slots of a decision that the store has refused stay due", async (t) =>
   assert.equal(world.running.length, 2);
 });
 
-test("tasks that no node can take do not keep those of another configuration from their next try", async () => {
+test("unschedulable tasks do not block retries of tasks with a different spec", async () => {
   const world = new ServiceWorld("two kinds", { ...usualSlice, retries: 1 });
   const node = await world.addNode({ machine: { ...machine, memory: 1000 } });
   await world.put({ Replicas: 3, Reservations: { Memory: 9000 } });
   await world.run(1000);
-  // A paused update leaves the waiting tasks of the first configuration as they are.
+  // Pause the update so that pending tasks with the old spec are not replaced.
   const service = world.services.find("web");
   const spec = { ...service.spec, Replicas: 4, Reservations: { Memory: 2000, NanoCpus: 0 } };
   const update = { state: "paused", message: "", since: 2, changed: world.now } as const;
@@ -311,7 +312,7 @@ test("tasks that no node can take do not keep those of another configuration fro
   );
 });
 
-test("a decision that runs again after a conflict with another manager has the same slots", async (t) => {
+test("reconciles the same slots when a transaction is retried after a conflict", async (t) => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2 });
   const transact = world.store.transact.bind(world.store);
@@ -328,7 +329,7 @@ test("a decision that runs again after a conflict with another manager has the s
   assert.equal(world.services.tasks().length, 2);
 });
 
-test("a new leader removes the template that is left of a service", async () => {
+test("a new leader removes a deleted service's leftover task template", async () => {
   const { world } = await atRest();
   const [template = assert.fail()] = templateTable.list(world.store);
   const id = "f".repeat(64) as Id; // 64 hexadecimal digits
@@ -340,7 +341,7 @@ test("a new leader removes the template that is left of a service", async () => 
   assert.equal(templateTable.has(world.store, id), false);
 });
 
-test("decisions and changes of services run only when the index has all earlier commits", async (t) => {
+test("reconciliation and service changes wait for the task index to catch up", async (t) => {
   const { world } = await atRest();
   const { mock } = t.mock.method(world.store, "transact");
   await world.services.remove("db");
@@ -349,7 +350,7 @@ test("decisions and changes of services run only when the index has all earlier 
   assert.ok(asked.length > 1 && asked.every((one) => one), String(asked));
 });
 
-test("waiting tasks go on after a commit that has failed, although it was written", async (t) => {
+test("keeps retrying pending tasks after a commit is applied but reported as failed", async (t) => {
   const world = new ServiceWorld("lost answer", { slots: 1, looksAtNodes: 1, retries: 1 });
   const node = await world.addNode({ machine });
   await world.put({ Replicas: 3, Constraints: ["node.labels.zone==a"] });
@@ -367,7 +368,7 @@ test("waiting tasks go on after a commit that has failed, although it was writte
   );
 });
 
-test("an update waits for the last slice of its service, so it counts the tasks that the same change adds", async () => {
+test("a rolling update waits for the service's last batch so that it counts newly added replicas", async () => {
   const world = new ServiceWorld("late update", { slots: 1, looksAtNodes: 1, retries: 1 });
   await world.addNode();
   await world.put({ Replicas: 2 });
@@ -380,7 +381,7 @@ test("an update waits for the last slice of its service, so it counts the tasks 
   );
 });
 
-test("a successor that has no node yet lets a waiting task take its predecessor's place in the limit", async () => {
+test("a task with an unscheduled replacement does not count toward MaxReplicasPerNode", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2, MaxReplicasPerNode: 1 });
   await world.run(1000);

@@ -10,7 +10,7 @@ function specOf(Name: string, ...ports: readonly string[]): ServiceSpec {
   return ServiceSpec.parse({ Name, Container, Ports: ports.flatMap(publishedPorts) });
 }
 
-test("services share a port's number only at addresses that cannot meet", async () => {
+test("services can publish the same port only on non-overlapping host addresses", async () => {
   const { services } = await worldOf(1);
   await services.create(specOf("a", "127.0.0.1:80:80", "10.0.0.0/24:80:81", "eth0::80"));
   await services.create(specOf("b", "10.0.1.1:80:80"));
@@ -24,7 +24,7 @@ test("services share a port's number only at addresses that cannot meet", async 
   assert.equal(spec.Ports[0]?.Published, 30_001);
 });
 
-test("the managers keep an address in its canonical form, and refuse a wrong one", async () => {
+test("normalizes a port's host address and rejects an invalid one", async () => {
   const { services } = await worldOf(1);
   const create = (Name: string, HostAddress: string) => {
     const spec = specOf(Name, "80");
@@ -35,7 +35,7 @@ test("the managers keep an address in its canonical form, and refuse a wrong one
   await assert.rejects(create("c", "10.0.0"), { code: "INVALID_PORT" });
 });
 
-test("an older node finds no port with an address in the fields that it knows", async () => {
+test("omits address-bound ports from the fields that older nodes read", async () => {
   const world = await worldOf(1);
   const { id } = await world.services.create(
     specOf("a", "eth0:80:80", "published=81,target=80,mode=host,host-ip=eth0"),
@@ -47,7 +47,7 @@ test("an older node finds no port with an address in the fields that it knows", 
   assert.deepEqual([virtual?.boundPorts?.length, hostPortsOf(template).length], [1, 1]);
 });
 
-test("tasks share a node if their ports of mode host are at addresses that cannot meet", async () => {
+test("tasks with the same host-mode port share a node only if their addresses cannot overlap", async () => {
   const world = await worldOf(1);
   for (const [name, address] of Object.entries({ a: "eth0", b: "127.0.0.1", c: "10.0.0.1", d: "" })) {
     await world.services.create(specOf(name, `published=80,target=80,mode=host,host-ip=${address}`));

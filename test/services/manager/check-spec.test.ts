@@ -45,18 +45,18 @@ const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
   [{ Container: on({ MacAddress: "02:00:00:00:00:01" }) }, /cannot choose a MAC address/],
 ];
 
-test("a service's configuration is refused exactly if it cannot work", () => {
+test("accepts valid service specs and rejects invalid ones", () => {
   for (const [fields, refusal] of cases)
     if (refusal === undefined) checkSpec(spec(fields));
     else assert.throws(() => checkSpec(spec(fields)), refusal, JSON.stringify(fields));
 });
 
-test("a service keeps its name and its mode", () => {
+test("rejects a change to a service's name or mode", () => {
   for (const fields of [{ Name: "www" }, { Mode: "global" }] as const)
     assert.throws(() => checkSpec(spec(fields), spec({})), /cannot change/);
 });
 
-test("the options of a volume change only with its name", () => {
+test("rejects a change to volume options unless the volume name also changes", () => {
   const having = (Source: string, Options?: Record<string, string>) =>
     spec({
       Container: {

@@ -1,4 +1,4 @@
-// The rule: weft says that a subnet is full only if no node has a spare address of it.
+// Invariant: a subnet is reported as full only if no node holds a spare address in it.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
@@ -10,7 +10,7 @@ function specOf(Name: string, Network: string): ServiceSpec {
   return ServiceSpec.parse({ Name, Replicas: 0, Container });
 }
 
-/** Each command that gives the service `web` a VIP on the network `tiny`. */
+/** The operations that allocate a service VIP on network `tiny`. */
 const commands: Readonly<Record<string, (services: Services) => Promise<unknown>>> = {
   create: (services) => services.create(specOf("new", "tiny")),
   update: (services) => services.update("web", specOf("web", "tiny"), services.find("web").version),
@@ -20,7 +20,7 @@ const commands: Readonly<Record<string, (services: Services) => Promise<unknown>
 };
 
 for (const subnet of ["10.50.0.0/28", "fd50::/124"])
-  test(`each command finds a VIP in ${subnet} while the nodes keep all free addresses as spare ones`, async () => {
+  test(`allocates a VIP in ${subnet} even when nodes hold all free addresses as spares`, async () => {
     for (const [name, command] of Object.entries(commands)) {
       const scene = await ServiceScene.create();
       const { cluster } = scene;
@@ -39,7 +39,7 @@ for (const subnet of ["10.50.0.0/28", "fd50::/124"])
     }
   });
 
-test("the message for a full subnet names the node that cannot give its spare addresses back", async () => {
+test("the subnet-full error names the unreachable node that still holds spare addresses", async () => {
   const scene = await ServiceScene.create();
   const { cluster } = scene;
   const tiny = { ...front, name: "tiny", subnets: [{ subnet: "10.50.0.0/30" }] };

@@ -24,7 +24,7 @@ const moves: Readonly<Record<string, (world: ServiceWorld) => Promise<unknown>>>
     await world.run(1000);
     await world.put({ Replicas: 1 });
   },
-  "removal and a new deploy": async ({ services }) => {
+  "removing and redeploying": async ({ services }) => {
     const { spec } = services.find("web");
     await services.remove("web");
     await services.create({ ...spec, Constraints: ["node.hostname==host2"] });
@@ -39,7 +39,7 @@ const liveHosts: Readonly<Record<string, NodeStatus>> = {
 
 for (const [move, act] of Object.entries(moves))
   for (const [condition, status] of Object.entries(liveHosts))
-    test(`${move} starts no second writer while the old node's daemon ${condition}`, async () => {
+    test(`${move} does not start a second writer if the old node's daemon ${condition}`, async () => {
       for (const mount of [nfs, directory]) {
         const world = await runningOnFirstNode([mount], { Failover: "auto" });
         world.statuses.set(nodeAt(world, 1).id, status);
@@ -61,7 +61,7 @@ for (const [what, mounts, fields] of [
   ["a disposable volume", [volume("cache", { Volume: { Labels: { "weft.disposable": "true" } } })], {}],
   ["start-first", [nfs], { Update: { Order: "start-first" } }],
 ] as const)
-  test(`a task with ${what} is drained without a gap`, async () => {
+  test(`drains a task with ${what} without downtime`, async () => {
     const world = await runningOnFirstNode(mounts, fields);
     world.onStep = () => assert.ok(world.running.some(({ spec }) => spec.desiredState === "running"));
     await world.changeNode(nodeAt(world, 1), { availability: "drain" });
@@ -72,13 +72,13 @@ for (const [what, mounts, fields] of [
 for (const [what, mounts, fields, failsOver] of [
   ["a network volume", [nfs], {}, false],
   ["a network volume and start-first", [nfs], { Update: { Order: "start-first" } }, false],
-  ["a network volume and auto", [nfs], { Failover: "auto" }, true],
+  ["a network volume and auto failover", [nfs], { Failover: "auto" }, true],
   ["a network volume and two replicas", [nfs], { Replicas: 2 }, true],
   ["a read-only network volume", [{ ...nfs, ReadOnly: true }], {}, true],
   ["a directory", [directory], {}, true],
-  ["a directory and manual", [directory], { Failover: "manual" }, false],
-  ["no mount and manual", [], { Failover: "manual" }, false],
-  ["a local volume and auto", [volume()], { Failover: "auto" }, false],
+  ["a directory and manual failover", [directory], { Failover: "manual" }, false],
+  ["no mount and manual failover", [], { Failover: "manual" }, false],
+  ["a local volume and auto failover", [volume()], { Failover: "auto" }, false],
 ] as const)
   test(`a task with ${what} ${failsOver ? "fails over from" : "waits for"} an unreachable host`, async () => {
     const world = await runningOnFirstNode(mounts, fields);
@@ -94,7 +94,7 @@ for (const [what, mounts, fields, failsOver] of [
     );
   });
 
-test("the operator ends the wait by allowing failover, or by forcing the node's removal", async () => {
+test("enabling failover or force-removing the node unblocks a task waiting for a down node", async () => {
   for (const removes of [false, true]) {
     const world = await runningOnFirstNode([nfs]);
     const node = nodeAt(world, 1);

@@ -5,14 +5,14 @@ import { ServiceSpec } from "../../../src/api/index.ts";
 import type { TaskRecord } from "../../../src/services/records.ts";
 import { ServiceWorld, worldOf } from "./service-world.ts";
 
-/** Returns how many tasks run on each node. */
+/** Returns the number of running tasks per node. */
 function counts({ nodes, running }: ServiceWorld): readonly number[] {
   return nodes.map(({ id }) => running.filter(({ node }) => node === id).length);
 }
 
 const slots = (tasks: readonly TaskRecord[]) => tasks.map(({ slot }) => slot).sort((a, b) => a - b);
 
-test("replicas spread over the nodes, and follow the number that is desiredState", async () => {
+test("spreads replicas across nodes and scales to the desired count", async () => {
   const world = await worldOf(3);
   await world.put({ Replicas: 6 });
   await world.run(2000);
@@ -26,7 +26,7 @@ test("replicas spread over the nodes, and follow the number that is desiredState
   assert.deepEqual(world.services.tasks(), []);
 });
 
-test("a global service has one task on each node that fulfils its constraints", async () => {
+test("a global service runs one task on each node that satisfies its constraints", async () => {
   const world = await worldOf(3);
   const [first, second] = world.nodes;
   assert.ok(first !== undefined && second !== undefined);
@@ -40,7 +40,7 @@ test("a global service has one task on each node that fulfils its constraints", 
   assert.deepEqual(counts(world), [0, 1, 1]);
 });
 
-test("a published port is free for one task on each node, and the others say why they wait", async () => {
+test("a host-mode port allows one task per node, and extra tasks stay pending with a reason", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 3, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
   await world.run(2000);
@@ -52,7 +52,7 @@ test("a published port is free for one task on each node, and the others say why
   );
 });
 
-test("a drained node's tasks run elsewhere before they stop", async () => {
+test("starts replacements before stopping a drained node's tasks", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 4 });
   await world.run(2000);
@@ -67,7 +67,7 @@ test("a drained node's tasks run elsewhere before they stop", async () => {
   assert.deepEqual([counts(world), fewest], [[0, 4], 4]);
 });
 
-test("the tasks of a node that is gone run elsewhere", async () => {
+test("reschedules tasks from a down node", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 2 });
   await world.run(2000);
@@ -84,7 +84,7 @@ for (const [order, fewest, most] of [
   ["stop-first", 3, 4],
   ["start-first", 4, 5],
 ] as const)
-  test(`an update replaces one task at a time, ${order}`, async () => {
+  test(`a ${order} rolling update replaces one task at a time`, async () => {
     const world = await worldOf(2);
     await world.put({ Replicas: 4, Update: { Order: order, Monitor: 2, Delay: 1 } });
     await world.run(2000);
@@ -97,7 +97,7 @@ for (const [order, fewest, most] of [
     for (const { container } of world.running) assert.deepEqual(container.Command.Args, ["nginx"]);
   });
 
-test("an update whose first task fails pauses or goes back", async () => {
+test("applies the failure action when the first task of an update fails", async () => {
   for (const [FailureAction, state, program] of [
     ["pause", "paused", "broken"],
     ["rollback", "rolled-back", "httpd"],
@@ -118,7 +118,7 @@ test("an update whose first task fails pauses or goes back", async () => {
   }
 });
 
-test("a task that fails again and again is started ever more slowly, until its attempts are used up", async () => {
+test("restarts a failing task with exponential backoff until MaxAttempts is reached", async () => {
   const world = await worldOf(1);
   const starts: number[] = [];
   world.fault = () => {
@@ -133,7 +133,7 @@ test("a task that fails again and again is started ever more slowly, until its a
   assert.deepEqual([task?.status.state, task?.status.message], ["failed", "exit status 1"]);
 });
 
-test("a task that has done its work is replaced or not, as the service says", async () => {
+test("restarts a completed task according to the restart condition", async () => {
   for (const [Condition, count] of [
     ["any", 1],
     ["on-failure", 0],
@@ -150,7 +150,7 @@ test("a task that has done its work is replaced or not, as the service says", as
   }
 });
 
-test("an update goes step by step, although the manager that took it has a later time", async () => {
+test("paces a rolling update correctly when the manager that accepted it has a fast clock", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 4 });
   await world.run(2000);
@@ -161,7 +161,7 @@ test("an update goes step by step, although the manager that took it has a later
   assert.equal(world.running.filter(({ spec }) => spec.version === 1).length, 3);
 });
 
-test("a mistyped constraint stops no task, and a rollback undoes it even after scaling", async () => {
+test("a mistyped constraint leaves tasks running and can be rolled back even after scaling", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 3 });
   await world.run(2000);
@@ -181,7 +181,7 @@ test("a mistyped constraint stops no task, and a rollback undoes it even after s
 });
 
 for (const successor of ["runs", "fails", "fails for good"])
-  test(`a node that loses a label loses its task also while an update is paused, if the successor ${successor}`, async () => {
+  test(`evicts a task when its node loses a label during a paused update (replacement ${successor})`, async () => {
     const world = new ServiceWorld();
     const labels = { trusted: "yes" };
     for (let i = 0; i < 2; i++) await world.addNode({ labels });
@@ -202,13 +202,13 @@ for (const successor of ["runs", "fails", "fails for good"])
     assert.equal(world.running.length, successor === "runs" ? 2 : 0);
   });
 
-test("a successor leaves a node that loses a label, and the task before it goes on serving", async () => {
+test("reschedules a replacement whose node loses a label while the old task keeps serving", async () => {
   const world = new ServiceWorld();
   const labels = { trusted: "yes" };
   const [first, second] = [await world.addNode({ labels }), await world.addNode({ labels })];
   await world.put({ Constraints: ["node.labels.trusted==yes"], Update: { Order: "start-first" } });
   await world.run(2000);
-  world.statuses.set(second.id, { state: "ready", code: "ready", reason: "" }); // it does not start its task yet
+  world.statuses.set(second.id, { state: "ready", code: "ready", reason: "" }); // don't start the task yet
   await world.put({ ForceUpdate: 1 });
   await world.run(1000);
   const wantedOnSecond = () =>
@@ -224,7 +224,7 @@ test("a successor leaves a node that loses a label, and the task before it goes 
   );
 });
 
-test("a global service says so if no node fulfils its constraints", async () => {
+test("reports a problem when no node satisfies a global service's constraints", async () => {
   const world = await worldOf(2);
   const problems = () => world.services.status(world.services.all())[0]?.problems;
   await world.put({ Mode: "global" });
@@ -235,7 +235,7 @@ test("a global service says so if no node fulfils its constraints", async () => 
   assert.deepEqual(problems(), ["service web has no task: no node that takes tasks fulfils its constraints"]);
 });
 
-test("a task that one node rejects goes to another node", async () => {
+test("reschedules a rejected task on another node", async () => {
   const world = await worldOf(2);
   world.faultState = "rejected";
   world.fault = ({ node }) => (node === world.nodes[0]?.id ? "no such program" : undefined);
@@ -244,7 +244,7 @@ test("a task that one node rejects goes to another node", async () => {
   assert.deepEqual(counts(world), [0, 2]);
 });
 
-test("whatever happens, each slot has exactly one running task in the end", () =>
+test("converges to one running task per slot after any sequence of events", () =>
   fc.assert(
     fc.asyncProperty(
       fc.array(
@@ -291,7 +291,7 @@ test("whatever happens, each slot has exactly one running task in the end", () =
     { numRuns: 30 },
   ));
 
-test("a node that stops its task again and again gets the next one only after a pause", async () => {
+test("delays the replacement of a task that its node stopped unexpectedly", async () => {
   const world = await worldOf(1);
   await world.put({});
   await world.run(1000);
@@ -303,7 +303,7 @@ test("a node that stops its task again and again gets the next one only after a 
   assert.equal(world.running.length, 1);
 });
 
-test("among nodes without a task of the service, the one with the fewest tasks gets the next", async () => {
+test("breaks scheduling ties by picking the node with the fewest tasks overall", async () => {
   const world = await worldOf(3);
   for (const Name of ["a", "b", "c"]) {
     await world.services.create(ServiceSpec.parse({ Name, Container: { Command: { Args: ["httpd"] } } }));
@@ -312,7 +312,7 @@ test("among nodes without a task of the service, the one with the fewest tasks g
   assert.deepEqual(counts(world), [1, 1, 1]);
 });
 
-test("a task's failures are forgotten when it has run for more than five minutes", async () => {
+test("resets the failure count after a task has run for more than five minutes", async () => {
   const world = await worldOf(1);
   await world.put({ Restart: { Delay: 1 } });
   const failuresAfterRunOf = async (ms: number) => {
@@ -327,7 +327,7 @@ test("a task's failures are forgotten when it has run for more than five minutes
   assert.equal(await failuresAfterRunOf(300_000), 0);
 });
 
-test("a slot keeps its last four ended tasks", async () => {
+test("retains the last four finished tasks per slot", async () => {
   const world = await worldOf(1);
   await world.put({ Restart: { Delay: 0.1 } });
   const ended: string[] = [];

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { shortId } from "../../../src/core/index.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 
-test("a node that has rejected a task comes last for its service, but only for ten minutes", async () => {
+test("deprioritizes a node for ten minutes after it rejects one of the service's tasks", async () => {
   for (const [laterMs, expected] of [
     [590_000, "host2"],
     [610_000, "host1"],
@@ -22,11 +22,11 @@ test("a node that has rejected a task comes last for its service, but only for t
   }
 });
 
-/** Returns how many tasks run on each node. */
+/** Returns the number of running tasks per node. */
 const spreadOf = ({ nodes, running }: ServiceWorld) =>
   nodes.map(({ id }) => running.filter(({ node }) => node === id).length);
 
-test("when the cause of rejections is gone, the tasks are spread as if there had been none", async () => {
+test("spreads tasks evenly once nodes stop rejecting them", async () => {
   for (const nodes of [2, 3, 5])
     for (const Replicas of [2, 3, 7])
       for (const faultMs of [1000, 4000, 12_000]) {
@@ -44,7 +44,7 @@ test("when the cause of rejections is gone, the tasks are spread as if there had
       }
 });
 
-test("all tasks find the one node that takes them, however many nodes reject them", async () => {
+test("schedules all tasks on the only node that accepts them", async () => {
   for (const Replicas of [1, 4]) {
     const world = await worldOf(4);
     world.faultState = "rejected";
@@ -55,7 +55,7 @@ test("all tasks find the one node that takes them, however many nodes reject the
   }
 });
 
-test("all tasks find the one node that takes them, also if it has rejected some before", async () => {
+test("schedules all tasks on the only node that accepts them, even if it rejected some earlier", async () => {
   for (const nodes of [2, 3, 4])
     for (const Replicas of [2, 4, 7]) {
       const world = await worldOf(nodes);
@@ -69,7 +69,7 @@ test("all tasks find the one node that takes them, also if it has rejected some 
     }
 });
 
-test("an update keeps the tasks spread, in each order", async () => {
+test("keeps tasks evenly spread across start-first and stop-first updates", async () => {
   for (const Order of ["start-first", "stop-first"] as const)
     for (const [Replicas, Parallelism] of [
       [2, 1],
@@ -91,7 +91,7 @@ test("an update keeps the tasks spread, in each order", async () => {
     }
 });
 
-test("nodes that have all rejected a task get it again in turn", async () => {
+test("retries nodes round-robin when all of them have rejected a task", async () => {
   const world = await worldOf(2);
   const tried: string[] = [];
   world.faultState = "rejected";
@@ -101,7 +101,7 @@ test("nodes that have all rejected a task get it again in turn", async () => {
   assert.deepEqual(tried.slice(0, 4), ["host1", "host2", "host1", "host2"]);
 });
 
-test("placeholders and the constraint node.id have the ids of the listings", async () => {
+test("hostname templates expand to short IDs, and node.id constraints accept short or full IDs", async () => {
   for (const length of [12, 64]) {
     const world = await worldOf(2);
     const node = world.nodes[1]?.id ?? assert.fail();
@@ -114,7 +114,7 @@ test("placeholders and the constraint node.id have the ids of the listings", asy
   }
 });
 
-test("a service is refused if no task could have its host name", async () => {
+test("rejects a hostname template that cannot expand to a valid hostname", async () => {
   const world = await worldOf(1);
   for (const Hostname of [
     `${"a".repeat(52)}-{{.Task.ID}}`,
@@ -129,7 +129,7 @@ test("a service is refused if no task could have its host name", async () => {
     );
 });
 
-test("in a global service, the node's id stands for the slot, so the tasks' host names differ", async () => {
+test("expands Task.Slot to the node ID in a global service so that hostnames are unique", async () => {
   const world = await worldOf(2);
   await world.put({
     Mode: "global",

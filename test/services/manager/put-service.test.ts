@@ -12,7 +12,7 @@ const port = { Published: 8080, Target: 80 };
 const specOf = (fields: Partial<ServiceSpecInput>) =>
   ServiceSpec.parse({ Name: "other", Container: { Command }, ...fields });
 
-/** Returns a cluster with the networks `app`, `dual` with IPv6, `back`, which is internal, and `tiny` with two addresses. */
+/** Returns a cluster with networks `app`, `dual` (IPv6), `back` (internal) and `tiny` (two IPs). */
 async function worldWithNetworks(): Promise<ServiceWorld> {
   const world = new ServiceWorld();
   await world.addNode();
@@ -29,7 +29,7 @@ async function worldWithNetworks(): Promise<ServiceWorld> {
   return world;
 }
 
-test("a service that cannot work is refused, and nothing changes", async () => {
+test("rejects an invalid service without changing any state", async () => {
   const world = await worldWithNetworks();
   await world.put({ Ports: [port], Container: on("tiny") });
   await world.services.create(specOf({ Name: "second", Container: on("tiny") }));
@@ -58,7 +58,7 @@ test("a service that cannot work is refused, and nothing changes", async () => {
   for (const [fields, message] of cases) await assert.rejects(world.services.create(specOf(fields)), message);
   assert.equal(world.store.revision, revision);
 
-  // A full subnet makes the nodes give back their spare addresses. Only the count of these recalls changes.
+  // A full subnet triggers a recall of the nodes' spare addresses, so ignore the recall counter.
   const records = () => JSON.stringify([...world.store.range("")]).replaceAll(/"recalls":\d+/g, "");
   const before = records();
   await assert.rejects(world.services.create(specOf({ Container: on("app", "tiny") })), /no free address/);
@@ -67,7 +67,7 @@ test("a service that cannot work is refused, and nothing changes", async () => {
   await world.services.create(specOf({ Ports: [port], Container: on("tiny") }));
 });
 
-test("VIPs and chosen ports stay through changes", async () => {
+test("keeps VIPs and auto-assigned ports across updates and rollbacks", async () => {
   const world = await worldWithNetworks();
   await world.put({ Ports: [{ Target: 80 }], Container: on("dual") });
   const [first] = virtualTable.list(world.store);
@@ -82,7 +82,7 @@ test("VIPs and chosen ports stay through changes", async () => {
   assert.deepEqual(virtualTable.list(world.store), [first]);
 });
 
-test("a service joins ingress if it has no network for its ports", async () => {
+test("attaches a service to ingress if it has no network or none that can publish its ports", async () => {
   const world = await worldWithNetworks();
   for (const [given, Ports, expected] of [
     [[], [], "ingress"],
@@ -101,7 +101,7 @@ test("a service joins ingress if it has no network for its ports", async () => {
   }
 });
 
-test("ingress is closed, and has IPv6 if the narrowest way between the nodes has room for it", async () => {
+test("creates ingress with ICC disabled, and with IPv6 only if the smallest node MTU allows it", async () => {
   for (const [vtep, mtu, families] of [
     ["192.0.2.1", 1500, [4, 6]],
     ["192.0.2.1", 1330, [4, 6]],
@@ -124,7 +124,7 @@ test("ingress is closed, and has IPv6 if the narrowest way between the nodes has
   }
 });
 
-test("a failed update pauses if another service has taken the former port", async () => {
+test("pauses instead of rolling back if another service now uses the previous port", async () => {
   const world = await worldWithNetworks();
   await world.put({ Ports: [port], Update: { FailureAction: "rollback" } });
   await world.run(2000);
@@ -136,7 +136,7 @@ test("a failed update pauses if another service has taken the former port", asyn
   assert.match(`${update?.state} ${update?.message}`, /^paused .*cannot go back: port 8080/);
 });
 
-test("the ports lead into the network of the tasks' default route", async () => {
+test("routes published ports to the network that provides the tasks' default route", async () => {
   for (const [priorities, expected] of [
     [{ app: 0, dual: 0 }, "dual"],
     [{ app: 1, dual: 0 }, "app"],
@@ -156,7 +156,7 @@ test("the ports lead into the network of the tasks' default route", async () => 
   }
 });
 
-/** Returns the networks of the service `web`, with a star where its ports lead. */
+/** Returns the networks of service `web`, marking those with published ports with `*`. */
 function networksIn({ store }: ServiceWorld): string {
   const nameOf = (network: string) => networkTable.list(store).find(({ id }) => id === network)?.name;
   const names = virtualTable
@@ -173,7 +173,7 @@ for (const [before, after, meanwhile, atLast] of [
   [["app", "back"], ["app"], "app* back", "app*"],
   [[], ["app"], "app* ingress*", "app*"],
 ] as const)
-  test(`from the networks [${before}] to [${after}], ports and VIPs stay with the old tasks until these have ended`, async () => {
+  test(`keeps old ports and VIPs until old tasks stop when networks change from [${before}] to [${after}]`, async () => {
     const world = await worldWithNetworks();
     await world.put({
       Replicas: 2,
@@ -196,7 +196,7 @@ for (const [before, after, meanwhile, atLast] of [
     assert.equal(networksIn(world), atLast);
   });
 
-test("a service leaves a network also if the manager gives its last task there up", async () => {
+test("detaches a service from an old network even if its last task there is on a down node", async () => {
   const world = await worldWithNetworks();
   const lost = await world.addNode();
   await world.put({ Container: on("app"), Constraints: ["node.role==worker"] });

@@ -17,12 +17,12 @@ const stack: StackRequest = { name: "app", networks: [net], services: [a, b, c],
 async function deployed() {
   const world = new ServiceWorld();
   await world.addNode();
-  await world.put({}); // `web` and its network `ingress` are in no stack
+  await world.put({}); // `web` and `ingress` belong to no stack
   await world.services.deploy(stack);
   return { services: world.services, records: () => [...world.store.range("")] };
 }
 
-test("the same stack again changes no record, also after a forced update", async () => {
+test("redeploying an unchanged stack is a no-op, even after a forced update", async () => {
   const { services, records } = await deployed();
   await services.update("a", { ...services.find("a").spec, ForceUpdate: 1 }, 1);
   const before = records();
@@ -31,7 +31,7 @@ test("the same stack again changes no record, also after a forced update", async
 });
 
 const changes: readonly (readonly [string, Partial<StackRequest>, done: string, left: string])[] = [
-  ["a service that is left out stays", { services: [a] }, "", "a b c web"],
+  ["keeps an omitted service when prune is off", { services: [a] }, "", "a b c web"],
   [
     "a pruned service frees its port",
     { services: [a, c, service("d", 82)], prune: true },
@@ -39,13 +39,13 @@ const changes: readonly (readonly [string, Partial<StackRequest>, done: string, 
     "a c d web",
   ],
   [
-    "services swap their ports",
+    "two services can swap ports in one deployment",
     { services: [service("a", 82), service("b", 81)] },
     "a updated,b updated",
     "a b c web",
   ],
   [
-    "another stack prunes nothing",
+    "pruning one stack does not affect another",
     { name: "other", networks: [], services: [], prune: true },
     "",
     "a b c web",
@@ -76,14 +76,14 @@ const refusals: readonly (readonly [Partial<StackRequest>, RegExp])[] = [
   [{ name: "a b" }, /invalid stack name/],
 ];
 for (const [change, message] of refusals)
-  test(`a refused stack changes nothing: ${message.source}`, async () => {
+  test(`a rejected stack changes nothing: ${message.source}`, async () => {
     const { services, records } = await deployed();
     const before = records();
     await assert.rejects(services.deploy({ ...stack, prune: true, ...change }), message);
     assert.deepEqual(records(), before);
   });
 
-test("a deployment warns of a name that another stack or a plain service has on a shared network, and of no other", async () => {
+test("warns about a DNS name collision only with services outside the stack on a shared network", async () => {
   const { services } = await deployed();
   const warningsOf = async (name: string, Network: string, ...Aliases: string[]) => {
     const Container = { Command: { Args: ["serve"] }, Networks: [{ Network, Aliases }] };
@@ -101,7 +101,7 @@ test("a deployment warns of a name that another stack or a plain service has on 
   ]);
 });
 
-test("a deployment warns if a name leads to another stack, because the own service is on no common network", async () => {
+test("warns when a name resolves to another stack because the stack's own service shares no network", async () => {
   const { services } = await deployed();
   const on = (Name: string, alias: string, ...networks: string[]) => {
     const Networks = networks.map((Network) => ({ Network, Aliases: [alias] }));
@@ -121,7 +121,7 @@ test("a deployment warns if a name leads to another stack, because the own servi
   }
 });
 
-test("a deployment warns if tasks that have to get ready look for each other under the name of the ready ones", async () => {
+test("warns when tasks with readiness checks use tasks.NAME instead of peers.NAME for peer discovery", async () => {
   const { services } = await deployed();
   const Health = { Args: ["true"] };
   for (const [fields, Command, isWarned] of [
@@ -138,7 +138,7 @@ test("a deployment warns if tasks that have to get ready look for each other und
   }
 });
 
-test("a deploy warns of a service whose network needs larger packets than a node carries", async () => {
+test("warns when a service's network needs a larger MTU than a node supports", async () => {
   const world = new ServiceWorld();
   await world.addNode({ mtu: 1280 });
   const networks = [net, { ...net, name: "plain", ipv6: false }];

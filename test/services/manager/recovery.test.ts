@@ -4,7 +4,7 @@ import { recoveryMs } from "../../../src/services/manager/recovery.ts";
 import { worldOf } from "./service-world.ts";
 import { nodeAt, placesOf } from "./stateful-world.ts";
 
-/** Returns three replicas on three nodes, of which only the first is up after a new leader has started. */
+/** Runs three replicas on three nodes, then elects a new leader with only the first node up. */
 async function afterOutage({ isClusterWide }: { isClusterWide: boolean }) {
   const world = await worldOf(3);
   await world.put({ Replicas: 3 });
@@ -38,11 +38,11 @@ test("after a power loss, one replica starts immediately and the others wait for
   assert.equal(nodes(), "123");
 });
 
-test("a new leader alone does not delay failover", async () => {
+test("a leader change alone does not delay failover", async () => {
   assert.equal((await afterOutage({ isClusterWide: false })).nodes(), "111");
 });
 
-test("replicas do not wait forever, and crowding is reported until a forced update spreads them", async () => {
+test("reschedules replicas after the recovery window and reports the imbalance until a forced update", async () => {
   const { world, boot, nodes } = await afterOutage({ isClusterWide: true });
   const crowded = () => world.services.status()[0]?.crowdedNode;
   world.now += recoveryMs;

@@ -6,7 +6,7 @@ import { serviceLogs } from "../../../src/services/manager/service-logs.ts";
 import type { TaskRecord } from "../../../src/services/records.ts";
 import { worldOf } from "./service-world.ts";
 
-test("a node can send log lines only for its own tasks of the service, and the reader hears of a silent node", async () => {
+test("accepts a node's logs only for its own tasks of the service, and reports unresponsive nodes", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 2 });
   await world.services.create(
@@ -33,7 +33,7 @@ test("a node can send log lines only for its own tasks of the service, and the r
       ];
       yield { node: second.node, items: [], failure: "it is down" };
     },
-  } as unknown as Questions; // the reader uses nothing else
+  } as unknown as Questions; // only these members are used
 
   const lines: string[] = [];
   const manager = { store: world.store, clock: world.parts.clock };

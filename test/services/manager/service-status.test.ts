@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { worldOf } from "./service-world.ts";
 
-test("a service shows a node's closed port, but not while that node is down", async () => {
+test("reports a port that a node could not open, unless that node is down", async () => {
   const world = await worldOf(2);
   await world.put({ Ports: [{ Published: 80, Target: 80 }] });
   const status = () => world.services.status(world.services.all())[0] ?? assert.fail();
@@ -25,7 +25,7 @@ for (const [failedSlot, Replicas, isSettled, problems] of [
   [2, 1, true, 0],
   [1, 0, false, 0],
 ] as const)
-  test(`after slot ${failedSlot} of 2 has failed, the status for ${Replicas} replicas does not wait for the manager's decision`, async () => {
+  test(`status immediately reflects scaling to ${Replicas} replicas after slot ${failedSlot} of 2 fails`, async () => {
     const world = await worldOf(1);
     await world.put({ Replicas: 2 });
     await world.run(2000);

@@ -1,4 +1,4 @@
-// A manager's records, and nodes that do what the records ask of them. Time passes only by `run`.
+// Runs the real orchestrator against simulated nodes. Time is virtual and is advanced by `run`.
 
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { nodeTable } from "../../../src/cluster/index.ts";
@@ -17,20 +17,20 @@ import { mayPersistWrites, volumeKind } from "../../../src/services/storage.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
 
-/** How much time passes between two decisions of the manager, in ms. */
+/** Virtual time between reconciliation passes. */
 const stepMs = 500;
 
-/** A cluster's nodes and services in memory. */
+/** An in-memory cluster of nodes and services. */
 export class ServiceWorld {
   readonly store = new MemoryStore();
   readonly nodes: NodeRecord[] = [];
-  /** The nodes that do not answer. */
+  /** Nodes that are down and unreachable. */
   readonly silent = new Set<Id>();
-  /** The nodes that do nothing for another reason, with the status that the manager sees. */
+  /** Nodes that ignore their tasks for any other reason, mapped to the status the manager sees. */
   readonly statuses = new Map<Id, NodeStatus>();
-  /** Returns why a task fails as soon as it starts, or undefined if it runs. */
+  /** Returns an error message to fail a task on startup, or undefined to let it run. */
   fault: (task: FilledTask) => string | undefined = () => undefined;
-  /** Says why a task does not listen on its published ports. Empty if it does. */
+  /** Returns why a task is not listening on its published ports, or "" if it is. */
   deafness: (task: FilledTask) => string = () => "";
   faultState: "failed" | "rejected" = "failed";
   /** Called after every step. */
@@ -68,13 +68,13 @@ export class ServiceWorld {
     this.#slice = slice;
   }
 
-  /** Lets another manager lead, which knows only the records. */
+  /** Simulates a leader change by discarding the orchestrator's in-memory state. */
   electLeader(): void {
     this.#orchestrator.close();
     this.#orchestrator = new Orchestrator(this.store, this.parts, { slice: this.#slice });
   }
 
-  /** Lets the leader make all decisions that are due. Returns the time of the next one. */
+  /** Runs all pending reconciliation work and returns the time at which more is due. */
   decide(): Promise<number> {
     return this.#orchestrator.decideAll();
   }
@@ -103,12 +103,12 @@ export class ServiceWorld {
 
   async changeNode({ id }: NodeRecord, fields: Partial<NodeRecord>): Promise<void> {
     const at = this.nodes.findIndex((node) => node.id === id);
-    const node = { ...this.nodes[at], ...fields } as NodeRecord; // addNode() has added it
+    const node = { ...this.nodes[at], ...fields } as NodeRecord; // added by addNode()
     this.nodes[at] = node;
     await this.store.transact((transaction) => nodeTable.put(transaction, id, node));
   }
 
-  /** Creates a service `web`, or changes it. */
+  /** Creates or updates service `web`. */
   async put(fields: Partial<ServiceSpecInput>): Promise<void> {
     const command = { Command: { Args: ["httpd"] } };
     const [former] = this.services.all();
@@ -117,7 +117,7 @@ export class ServiceWorld {
     else await this.services.update("web", spec, former.version);
   }
 
-  /** Lets the manager and the nodes work for some time. */
+  /** Runs the manager and the nodes for `ms` of virtual time. */
   async run(ms: number): Promise<void> {
     for (const end = this.now + ms; this.now < end; this.now += stepMs) {
       await this.store.transact((transaction) => {
@@ -136,12 +136,11 @@ export class ServiceWorld {
     }
   }
 
-  /** The tasks that run. */
   get running(): readonly FilledTask[] {
     return this.#tasks.filter(({ status }) => status.state === "running");
   }
 
-  /** Most steps change nothing, and reading all tasks takes most of a step's time. */
+  /** Cached by revision, because reading all tasks is slow and most steps change nothing. */
   get #tasks(): readonly FilledTask[] {
     const { revision } = this.store;
     if (revision !== this.#known.revision)
@@ -149,12 +148,12 @@ export class ServiceWorld {
     return this.#known.tasks;
   }
 
-  /** Ends a task as a crash would. */
+  /** Simulates a task crash. */
   fail({ node, id }: Pick<FilledTask, "node" | "id">): Promise<void> {
     return this.#report(node, id, "failed", "killed");
   }
 
-  /** Does what a task's node does. */
+  /** Simulates one step of the node agent for a task. */
   async #work(task: FilledTask): Promise<void> {
     const { node, id } = task;
     const { desiredState } = task.spec;
@@ -199,7 +198,7 @@ export class ServiceWorld {
   }
 }
 
-/** Returns a cluster with so many nodes. */
+/** Returns a cluster with `count` nodes. */
 export async function worldOf(count: number): Promise<ServiceWorld> {
   const world = new ServiceWorld();
   for (let i = 0; i < count; i++) await world.addNode();

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { worldOf } from "./service-world.ts";
 
-test("an update of an old version of a service is refused, and changes nothing", async () => {
+test("rejects an update based on a stale service version", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 1 });
   const { spec, version } = world.services.find("web");
@@ -13,7 +13,7 @@ test("an update of an old version of a service is refused, and changes nothing",
   assert.equal(world.services.find("web").spec.Replicas, 2);
 });
 
-test("a late report takes no task back to an earlier state, and an ended task stays as it has ended", async () => {
+test("ignores late reports that would move a task backward or change its terminal state", async () => {
   const world = await worldOf(1);
   await world.put({});
   await world.run(1000);

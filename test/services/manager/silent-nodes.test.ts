@@ -6,7 +6,7 @@ import type { TaskRecord } from "../../../src/services/records.ts";
 import { backendTable } from "../../../src/services/records.ts";
 import { ServiceWorld } from "./service-world.ts";
 
-/** Returns two nodes. The second has the only task of `web`. With `isBound`, the task can run nowhere else. */
+/** Returns a two-node cluster with one `web` task on the second node, pinned there if `isBound`. */
 async function oneTask(isBound: boolean) {
   const world = new ServiceWorld();
   const [first, node] = [await world.addNode({ availability: "pause" }), await world.addNode()];
@@ -18,7 +18,7 @@ async function oneTask(isBound: boolean) {
   return { world, first, node, id, task };
 }
 
-test("an orphan stays a backend and may return, until there is a reason to give it up", async () => {
+test("an orphaned task can be revived unless it is replaced, updated, scaled down or drained", async () => {
   const reasons: Readonly<Record<string, (scene: Awaited<ReturnType<typeof oneTask>>) => Promise<unknown>>> =
     {
       nothing: async () => {},
@@ -49,7 +49,7 @@ test("an orphan stays a backend and may return, until there is a reason to give 
   }
 });
 
-test("a report brings no orphan back while its node is down, and a node cannot call its task orphaned", async () => {
+test("ignores a down node's report that an orphan is running, and any self-reported orphaned state", async () => {
   const { world, node, id, task } = await oneTask(true);
   const report = (State: TaskRecord["status"]["state"]) =>
     world.services.report(node.id, { Tasks: [{ Task: id, State, Message: "" }] });
@@ -64,7 +64,7 @@ test("a report brings no orphan back while its node is down, and a node cannot c
   assert.deepEqual([task()?.status.state, task()?.spec.desiredState], ["failed", "shutdown"]);
 });
 
-test("an update does not wait for a node that cannot stop its task", async () => {
+test("an update does not wait for a disconnected node to stop its task", async () => {
   const { world, first, node } = await oneTask(false);
   world.statuses.set(node.id, { state: "disconnected", code: "no-heartbeat", reason: "cut" });
   await world.put({ ForceUpdate: 1 });
@@ -74,9 +74,9 @@ test("an update does not wait for a node that cannot stop its task", async () =>
   assert.ok(world.running.some((task) => task.node === first.id));
 });
 
-test("a task that a ready node does not take goes elsewhere after 30 s, with the reason", async () => {
+test("reschedules a task that a ready node has not accepted within 30 s, and records why", async () => {
   const { world, first, node } = await oneTask(false);
-  world.statuses.set(first.id, { state: "ready", code: "ready", reason: "" }); // it does nothing
+  world.statuses.set(first.id, { state: "ready", code: "ready", reason: "" }); // stalled agent
   await world.put({ Replicas: 2 });
   await world.run(29_000);
   assert.equal(world.running.length, 1);
@@ -92,7 +92,7 @@ test("a task that a ready node does not take goes elsewhere after 30 s, with the
   );
 });
 
-test("a node has three heartbeat timeouts to take a task, if that is more than 30 s", async () => {
+test("gives a node three heartbeat timeouts to accept a task if that exceeds 30 s", async () => {
   const { world, first } = await oneTask(false);
   const keyring = newKeyring("key", 0);
   const setTimeoutTo = (heartbeatTimeout: number) =>
@@ -101,7 +101,7 @@ test("a node has three heartbeat timeouts to take a task, if that is more than 3
       fabricTable.put(transaction, settingsKey, { dataPort: 1, gossipPort: 2, keyring, cas: keyring, times });
     });
   await setTimeoutTo(100_000);
-  world.statuses.set(first.id, { state: "ready", code: "ready", reason: "" }); // it does nothing
+  world.statuses.set(first.id, { state: "ready", code: "ready", reason: "" }); // stalled agent
   await world.put({ Replicas: 2 });
   await world.run(1000);
   await setTimeoutTo(20_000);
@@ -111,11 +111,11 @@ test("a node has three heartbeat timeouts to take a task, if that is more than 3
   assert.equal(world.running.length, 2);
 });
 
-test("a ready node that does not stop a task loses its backend at once, and holds the update up for 40 s", async () => {
+test("a task that its node fails to stop loses traffic immediately and delays the update by 40 s", async () => {
   const { world, node, task } = await oneTask(false);
   const counts = () =>
     [...world.store.range(backendTable.folder)].find(({ key }) => key.endsWith(node.id))?.value;
-  world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // it does nothing
+  world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // stalled agent
   await world.put({ Constraints: ["node.hostname!=host2"] });
   await world.run(39_000);
   assert.deepEqual([counts(), world.running.length], [{ serving: 0, stopping: 1 }, 1]);
@@ -125,10 +125,10 @@ test("a ready node that does not stop a task loses its backend at once, and hold
 });
 
 for (const State of ["preparing", "starting"] as const)
-  test(`a task that stays ${State} pauses the update with the reason, and leaves the old task running`, async () => {
+  test(`a task stuck in ${State} pauses the update with a reason and leaves the old task running`, async () => {
     const { world, first, node } = await oneTask(false);
     await world.changeNode(first, { availability: "pause" });
-    world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // it does only what this test reports
+    world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // the test reports for this node
     const Health = { Args: ["true"], StartPeriod: 180, Interval: 30, Timeout: 30, Retries: 2 };
     await world.put({ Health, Update: { Order: "start-first" } });
     await world.run(1000);
@@ -149,7 +149,7 @@ for (const State of ["preparing", "starting"] as const)
     );
   });
 
-test("the time for a start counts only while the node is ready, and allows for an image's own health check", async () => {
+test("the start timeout runs only while the node is ready, and is extended for image health checks", async () => {
   const hour = 3_600_000;
   for (const [fields, away, waitMs, expected] of [
     [{}, false, hour, "rejected"],
@@ -159,7 +159,7 @@ test("the time for a start counts only while the node is ready, and allows for a
   ] as const) {
     const world = new ServiceWorld();
     const node = await world.addNode();
-    world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // it does only what this test reports
+    world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // the test reports for this node
     await world.put(fields);
     await world.run(1000);
     const [{ id: Task } = assert.fail()] = world.services.tasks();

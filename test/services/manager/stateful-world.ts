@@ -11,14 +11,14 @@ export const volume = (Source = "data", more = {}) => ({
 export const nfs = volume("data", { Volume: { Options: { type: "nfs", device: "nas:/export" } } });
 export const directory = { Type: "bind", Source: "/mnt/shared", Target: "/data" };
 
-/** Returns a service with these mounts. */
+/** Returns a service spec with the given mounts. */
 export function specWith(Name: string, Mounts: readonly object[], fields = {}): ServiceSpec {
   return ServiceSpec.parse({ Name, Container: { Command: { Image: "db:1", Mounts } }, ...fields });
 }
 
 export const nodeAt = ({ nodes }: ServiceWorld, number: number) => nodes[number - 1] ?? assert.fail();
 
-/** Returns the running tasks as `web.1@2`, with the number of the node. */
+/** Formats the running tasks as `service.slot@nodeNumber`, such as `web.1@2`. */
 export function placesOf({ running, nodes }: ServiceWorld): string {
   return running
     .map(({ name, node }) => `${name.replace(/\.\w+$/, "")}@${nodes.findIndex(({ id }) => id === node) + 1}`)

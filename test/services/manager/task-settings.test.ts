@@ -1,4 +1,4 @@
-// What stack files ask of placement and of each task: limits, reservations, platforms, placeholders and labels.
+// Tests for Compose task settings: replica limits, reservations, platforms, templates and labels.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
@@ -33,7 +33,7 @@ const placements: readonly (readonly [Partial<ServiceSpecInput>, tasks: readonly
   ],
 ];
 for (const [fields, tasks, why] of placements)
-  test(`a task waits if no node ${why}`, async () => {
+  test(`a task stays pending if no node ${why}`, async () => {
     const world = await twoMachines();
     await world.put({ Replicas: 6, ...fields });
     await world.run(1000);
@@ -44,7 +44,7 @@ for (const [fields, tasks, why] of placements)
     );
   });
 
-test("a lower limit of replicas moves tasks, and does not hold up an update that starts first", async () => {
+test("lowering MaxReplicasPerNode moves tasks and does not block a start-first update", async () => {
   const world = await twoMachines();
   await world.put({ Replicas: 2, Constraints: ["node.role==manager"], Update: { Order: "start-first" } });
   await world.run(1000);
@@ -55,7 +55,7 @@ test("a lower limit of replicas moves tasks, and does not hold up an update that
   assert.deepEqual([spread(world), world.services.find("web").update?.state], [[1, 1], "completed"]);
 });
 
-test("constraints know platforms, under Docker's spellings", async () => {
+test("constraints match platforms, roles and labels using Docker's spellings", async () => {
   const { nodes } = await twoMachines();
   for (const [constraint, hosts] of [
     ["node.platform.os == linux", "host1,host2"],
@@ -63,7 +63,7 @@ test("constraints know platforms, under Docker's spellings", async () => {
     ["node.platform.arch==x86_64", "host2"],
     ["node.platform.arch != aarch64", "host2"],
     ["node.role == Manager", "host1"],
-    ["node.hostname==HOST1", ""], // a stranger could join with such a name
+    ["node.hostname==HOST1", ""], // a rogue node could join under this name
     ["node.labels.zone==A", "host2"],
     ["engine.labels.zone==A", ""],
     ["engine.labels.zone!=A", "host1,host2"],
@@ -78,7 +78,7 @@ test("constraints know platforms, under Docker's spellings", async () => {
     );
 });
 
-test("a task gets values for its placeholders, and Docker's labels", async () => {
+test("expands template placeholders and sets Docker's Swarm labels on a task", async () => {
   const world = await twoMachines();
   const Env = [
     'A={{index .Service.Labels "com.docker.stack.namespace"}}',
@@ -158,7 +158,7 @@ const warnings: readonly (readonly [object, RegExp])[] = [
   ],
 ];
 
-test("a service is warned of what will not work as its user may expect", async () => {
+test("warns about service settings that may not work as expected", async () => {
   for (const [fields, warning] of warnings) {
     const world = await twoMachines();
     const service = await world.services.create(ServiceSpec.parse({ Name: "web", ...fields }));

@@ -10,7 +10,7 @@ const statusOf = ({ services }: ServiceWorld) => services.status(services.all())
 const programsOf = ({ running }: ServiceWorld) =>
   running.map(({ container }) => container.Command.Args[0]).sort();
 
-/** Returns a world with two tasks. Programs whose names begin with `deaf` do not listen. */
+/** Returns a cluster running two tasks. A command that starts with "deaf" never opens its port. */
 async function serving(first: string, Update: ServiceSpecInput["Update"] = {}): Promise<ServiceWorld> {
   const world = await worldOf(1);
   world.deafness = ({ container }) => (container.Command.Args[0]?.startsWith("deaf") ? why : "");
@@ -24,7 +24,7 @@ for (const [Update, state, programs] of [
   [{ Order: "stop-first" }, "paused", ["good"]],
   [{ FailureAction: "rollback" }, "rolled-back", ["good", "good"]],
 ] as const)
-  test(`an update with ${JSON.stringify(Update)} to a server that nobody reaches is ${state}`, async () => {
+  test(`an update with ${JSON.stringify(Update)} is ${state} if the new task never opens its port`, async () => {
     const world = await serving("good", Update);
     await world.put(version("deaf"));
     await world.run(60_000);
@@ -37,7 +37,7 @@ for (const [Update, state, programs] of [
     assert.deepEqual([statusOf(world).update?.state, programsOf(world)], ["completed", ["mended", "mended"]]);
   });
 
-test("a service that nobody has reached before runs with a warning, and can be updated", async () => {
+test("a service that has never listened on its port runs with a warning and can be updated", async () => {
   const world = await serving("deaf");
   assert.match(
     statusOf(world)
@@ -50,7 +50,7 @@ test("a service that nobody has reached before runs with a warning, and can be u
   assert.deepEqual([statusOf(world).update?.state, programsOf(world)], ["completed", ["deaf2", "deaf2"]]);
 });
 
-test("after its update, a task's successor runs also if it does not listen", async () => {
+test("once an update has completed, a restarted task runs even if it does not open its port", async () => {
   const world = await serving("good");
   await world.put(version("better"));
   await world.run(60_000);
@@ -60,7 +60,7 @@ test("after its update, a task's successor runs also if it does not listen", asy
   assert.equal(world.running.length, 2);
 });
 
-test("remarks do not restart a task's monitor time, are limited, and can always be taken back", async () => {
+test("status message changes are capped, can always be cleared and do not reset the monitor period", async () => {
   const world = await serving("good");
   const {
     id,
@@ -77,7 +77,7 @@ test("remarks do not restart a task's monitor time, are limited, and can always 
   assert.equal((await say("")).status.message, "");
 });
 
-/** Lets the nodes say that they have checked this TCP port of their tasks. */
+/** Reports a listener check of TCP `port` for every running task. */
 async function checked(world: ServiceWorld, port: number, closed: string[] = []): Promise<void> {
   const Listeners = { checked: digestOf([{ protocol: "tcp", port }]), closed };
   for (const { id, node = assert.fail() } of world.running)
@@ -86,7 +86,7 @@ async function checked(world: ServiceWorld, port: number, closed: string[] = [])
     });
 }
 
-test("one closed port does not excuse another", async () => {
+test("a newly closed port pauses an update even if another port was already closed", async () => {
   const world = await serving("good");
   await checked(world, 80, ["443/udp"]);
   await world.put(version("deaf"));
@@ -94,7 +94,7 @@ test("one closed port does not excuse another", async () => {
   assert.equal(statusOf(world).update?.state, "paused");
 });
 
-test("a change of the ports has settled when the nodes have checked them", async () => {
+test("a port change converges only after the nodes have checked the new ports", async () => {
   const world = await serving("good");
   await checked(world, 80);
   assert.equal(statusOf(world).isSettled, true);

@@ -6,7 +6,7 @@ const changed = { Container: { Command: { Args: ["nginx"] } } };
 const updated = ({ running }: ServiceWorld) =>
   running.filter(({ container }) => container.Command.Args[0] === "nginx").length;
 
-test("an update waits for its delay between two tasks, but not after the last", async () => {
+test("applies the update delay between tasks but not after the last one", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2, Update: { Monitor: 2, Delay: 20 } });
   await world.run(2000);
@@ -17,7 +17,7 @@ test("an update waits for its delay between two tasks, but not after the last", 
   assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [2, "completed"]);
 });
 
-test("a task that does not run is replaced first, and counts against the update's parallelism", async () => {
+test("replaces a stopped task first and counts it toward update parallelism", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 3, Restart: { Condition: "none" }, Update: { Parallelism: 1, Monitor: 10 } });
   await world.run(2000);
@@ -27,7 +27,7 @@ test("a task that does not run is replaced first, and counts against the update'
   assert.deepEqual([updated(world), world.running.length], [1, 3]);
 });
 
-test("the same request again continues a paused update", async () => {
+test("resubmitting the same spec resumes a paused update", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2, Restart: { Delay: 0 } });
   await world.run(2000);
@@ -48,7 +48,7 @@ for (const [remedy, more] of Object.entries({
   "stop-first and --force": { ForceUpdate: 1 },
 }))
   for (const Replicas of [1, 2])
-    test(`an update of ${Replicas} tasks that waits for their own ports names the remedy, and follows ${remedy}`, async () => {
+    test(`an update of ${Replicas} tasks blocked by their host ports suggests a fix and resumes with ${remedy}`, async () => {
       const world = await worldOf(Replicas);
       const Ports = [{ Published: 8088, Target: 80, Mode: "host" }] as const;
       await world.put({ Replicas, Ports: [...Ports], Update: { Order: "start-first" } });
@@ -58,13 +58,13 @@ for (const [remedy, more] of Object.entries({
       assert.match(problemsOf(world).join(), /ports free, .*: use --update-order stop-first$/);
 
       await world.put({ Update: { Order: "stop-first" }, ...more });
-      world.onStep = () => assert.deepEqual(problemsOf(world), []); // a command that waits would fail
+      world.onStep = () => assert.deepEqual(problemsOf(world), []); // would fail a waiting CLI
       world.onStep();
       await world.run(20_000);
       assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [Replicas, "completed"]);
     });
 
-test("new options for updates continue a paused update, and a new number of tasks does not", async () => {
+test("changing the update options resumes a paused update, but scaling does not", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2, Restart: { Delay: 0 }, Update: { Order: "start-first" } });
   await world.run(2000);
@@ -79,7 +79,7 @@ test("new options for updates continue a paused update, and a new number of task
   assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [3, "completed"]);
 });
 
-/** Ways in which the last task ends just before an update, so that the manager sees both in one decision. */
+/** States a task can end in just before an update, so the manager sees both events in one pass. */
 const lastEnds = { failed: "killed", rejected: "no such program", shutdown: "" } as const;
 
 for (const [State, Message] of Object.entries(lastEnds) as [keyof typeof lastEnds, string][]) {
@@ -94,14 +94,14 @@ for (const [State, Message] of Object.entries(lastEnds) as [keyof typeof lastEnd
     return world;
   };
 
-  test(`an update right after a task is ${State} starts its own task at once, and waits for it`, async () => {
+  test(`an update right after a task reports ${State} starts the new task immediately and monitors it`, async () => {
     const world = await endAndUpdate(undefined);
     await world.run(500);
     assert.deepEqual([world.services.all()[0]?.update?.state, problemsOf(world)], ["updating", []]);
     assert.equal(updated(world), 1);
   });
 
-  test(`an update right after a task is ${State} pauses for the failure of its own task`, async () => {
+  test(`an update right after a task reports ${State} pauses with the new task's error`, async () => {
     const world = await endAndUpdate("cannot pull image");
     await world.run(2000);
     const { state, message } = world.services.all()[0]?.update ?? assert.fail();
@@ -112,14 +112,14 @@ for (const [State, Message] of Object.entries(lastEnds) as [keyof typeof lastEnd
 
 const updateOf = ({ services }: ServiceWorld) => services.all()[0]?.update ?? assert.fail();
 
-/** Ends the new tasks that run. */
+/** Reports every running task of the new version as exited. */
 async function endNew(world: ServiceWorld, State: "failed" | "complete"): Promise<void> {
   for (const { node = assert.fail(), id, container } of world.running)
     if (container.Command.Args[0] === "nginx")
       await world.services.report(node, { Tasks: [{ Task: id, State, Message: "it has exited" }] });
 }
 
-/** What the failed slot does when the update goes on: the restart policy, and the time since the failure in ms. */
+/** Failed slot scenarios when an update resumes: [restart policy, ms since the failure]. */
 const failedSlots = {
   "waits for its restart": [{ Delay: 60 }, 1000],
   "runs again": [{ Delay: 1 }, 2000],
@@ -127,7 +127,7 @@ const failedSlots = {
 } as const;
 
 for (const [what, [Restart, ms]] of Object.entries(failedSlots))
-  test(`an update that goes on after a pause takes no further task while the failed slot ${what}`, async () => {
+  test(`a resumed update does not advance to the next task while the failed slot ${what}`, async () => {
     const world = await worldOf(1);
     await world.put({ Replicas: 2, Restart });
     await world.run(2000);
@@ -154,7 +154,7 @@ for (const [Condition, FailureAction, state] of [
   ["on-failure", "pause", "completed"],
   ["none", "pause", "completed"],
 ] as const)
-  test(`an update to a program that ends with 0 is ${state} with restart ${Condition} and ${FailureAction}`, async () => {
+  test(`an update whose task exits 0 is ${state} (restart ${Condition}, failure action ${FailureAction})`, async () => {
     const world = await worldOf(1);
     await world.put({ Restart: { Condition }, Update: { FailureAction } });
     await world.run(2000);
@@ -165,7 +165,7 @@ for (const [Condition, FailureAction, state] of [
     assert.equal(updateOf(world).state, state);
   });
 
-test("a rollback waits for the restored task that has crashed during the pause", async () => {
+test("a rollback waits for the restart of an old task that crashed while the update was paused", async () => {
   const world = await worldOf(1);
   await world.put({ Update: { Order: "start-first" } });
   await world.run(2000);
@@ -181,7 +181,7 @@ test("a rollback waits for the restored task that has crashed during the pause",
   assert.deepEqual([updateOf(world).state, world.running.length], ["rolled-back", 1]);
 });
 
-test("a new leader watches a new task for the whole monitor time", async () => {
+test("restarts the monitor period after a leader change", async () => {
   const world = await worldOf(1);
   await world.put({});
   await world.run(2000);
@@ -195,7 +195,7 @@ test("a new leader watches a new task for the whole monitor time", async () => {
   assert.equal(updateOf(world).state, "completed");
 });
 
-test("a request that changes nothing after a rollback has a later version than the failure", async () => {
+test("after a rollback, a no-op update has a newer version than the recorded failure", async () => {
   const world = await worldOf(1);
   await world.put({ Update: { FailureAction: "rollback" } });
   await world.run(2000);
@@ -214,7 +214,7 @@ const idsOf = ({ running }: ServiceWorld) => running.map(({ id }) => id).sort();
 
 for (const Mode of ["replicated", "global"] as const)
   for (const FailureAction of ["pause", "continue", "rollback"] as const)
-    test(`a mistyped image stops no task of a ${Mode} service with ${FailureAction}, and neither does the fix`, async () => {
+    test(`${Mode} tasks survive a mistyped image and its correction (failure action ${FailureAction})`, async () => {
       const world = await worldOf(2);
       await world.put({ ...image("app:1"), Mode, Update: { FailureAction, Parallelism: 0 } });
       await world.run(2000);
@@ -240,7 +240,7 @@ test("after an update that failed everywhere, the next one still replaces one ta
 });
 
 for (const cause of ["a crash", "a dead host", "a drain"])
-  test(`while an update is paused, ${cause} restarts the old configuration`, async () => {
+  test(`while an update is paused, a task lost to ${cause} restarts with the old spec`, async () => {
     const world = await worldOf(2);
     await world.put(image("app:1"));
     await world.run(2000);
@@ -258,7 +258,7 @@ for (const cause of ["a crash", "a dead host", "a drain"])
     );
   });
 
-test("a task is replaced in place although it holds the node's port, memory and only replica", async () => {
+test("replaces a task in place even if it uses up the node's host port, memory and replica limit", async () => {
   const world = await worldOf(0);
   for (let i = 0; i < 2; i++)
     await world.addNode({ machine: { architecture: "amd64", memory: 1000, cpus: 1 } });
@@ -275,7 +275,7 @@ test("a task is replaced in place although it holds the node's port, memory and 
 });
 
 for (const absence of ["paused", "away", "unready", "down"] as const)
-  test(`a global update goes around a node that is ${absence}, and reaches it when it returns`, async () => {
+  test(`a global update skips a node that is ${absence} and updates it when it returns`, async () => {
     const world = await worldOf(3);
     await world.put({ Mode: "global" });
     await world.run(2000);
@@ -312,7 +312,7 @@ test("a task that fails after its monitor period does not pause the update", asy
   );
 });
 
-test("a new service is stable only after its tasks have outlasted the monitor period", async () => {
+test("a new service becomes stable only after its tasks survive the monitor period", async () => {
   const world = await worldOf(1);
   await world.put({});
   await world.run(4000);

@@ -10,7 +10,7 @@ const db = (fields = {}, mount: object = volume()) => specWith("db", [mount], fi
 const noFailover = /will not fail over/;
 const olderCopy = /starts with an empty volume data unless it is confined to host2/;
 
-/** The services, what host2 has under the volume's name, and every notice about `db`. */
+/** Each case is [services, state of the volume on host2, expected notices for `db`]. */
 const cases: Readonly<
   Record<string, readonly [ReturnType<typeof specWith>[], Claim["content"] | undefined, readonly RegExp[]]>
 > = {
@@ -25,15 +25,15 @@ const cases: Readonly<
   ],
   "a network volume": [[db({}, nfs)], undefined, []],
   "existing data": [[db()], "data", [/uses the existing volume data on host2/, noFailover]],
-  "data outside the constraints": [[db(on(1))], "data", [olderCopy]],
+  "data on an excluded node": [[db(on(1))], "data", [olderCopy]],
   "a released copy": [[db()], "released", [olderCopy, noFailover]],
   "several writing replicas": [
     [db({ Replicas: 2 })],
     undefined,
     [noFailover, /replicas on the same node write/],
   ],
-  "sharers on one node": [[db(on(1)), specWith("backup", [volume()], on(1))], undefined, []],
-  "sharers that are constrained apart": [
+  "a volume shared on one node": [[db(on(1)), specWith("backup", [volume()], on(1))], undefined, []],
+  "a volume shared by services on different nodes": [
     [db(on(1)), specWith("backup", [volume()], on(2))],
     undefined,
     [/each node has a separate copy/],
@@ -41,7 +41,7 @@ const cases: Readonly<
 };
 
 for (const [what, [services, content, expected]] of Object.entries(cases))
-  test(`volume notices for ${what}`, async () => {
+  test(`reports the expected volume notices for ${what}`, async () => {
     const world = await worldOf(2);
     const claims = content === undefined ? [] : [{ node: nodeAt(world, 2).id, content }];
     await world.services.deploy(

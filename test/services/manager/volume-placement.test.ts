@@ -13,7 +13,7 @@ const disruptions: Readonly<Record<string, (world: ServiceWorld) => Promise<unkn
     await world.run(2000);
     await world.put({ Replicas });
   },
-  "removal and a new deploy": async (world) => {
+  "removing and redeploying": async (world) => {
     const { spec } = world.services.find("web");
     await world.services.remove("web");
     await world.run(2000);
@@ -35,7 +35,7 @@ const disruptions: Readonly<Record<string, (world: ServiceWorld) => Promise<unkn
 };
 
 for (const [what, disrupt] of Object.entries(disruptions))
-  test(`slots stay with their volumes across ${what}`, async () => {
+  test(`keeps replicas on the node that has their volume after ${what}`, async () => {
     for (const [name, Replicas] of [
       ["data", 1],
       ["data", 2],
@@ -53,7 +53,7 @@ for (const [what, disrupt] of Object.entries(disruptions))
     }
   });
 
-test("only a replicated task that starts with a writable local volume creates a binding", async () => {
+test("binds a volume to a node only when a replicated task starts with a writable local volume", async () => {
   for (const [mount, fields, fault, count] of [
     [volume(), {}, undefined, 1],
     [volume(), {}, "no such program", 0],
@@ -72,7 +72,7 @@ test("only a replicated task that starts with a writable local volume creates a 
   }
 });
 
-test("a later task that is rejected leaves the binding in place", async () => {
+test("keeps the volume binding when a later task is rejected", async () => {
   const world = await worldOf(2);
   await world.services.create(specWith("web", [volume()]));
   await world.run(2000);
@@ -90,7 +90,7 @@ const on = (number: number) => ({ Constraints: [`node.hostname==host${number}`] 
 const [a, b, readsA] = [volume("a"), volume("b"), volume("a", { ReadOnly: true })];
 type Copies = Readonly<Record<string, Readonly<Record<number, Claim["content"]>>>>;
 
-/** Services that are deployed together, the volumes that the nodes already have, and the placement or the error. */
+/** Each case is [services in the stack, existing volumes per node, expected placement or error]. */
 const deployments: Readonly<
   Record<string, readonly [ReturnType<typeof specWith>[], Copies, string | RegExp]>
 > = {
@@ -110,7 +110,7 @@ const deployments: Readonly<
     {},
     "x.1@1 x.2@1 y.1@1",
   ],
-  "sharers that are constrained apart": [
+  "a volume shared by services on different nodes": [
     [specWith("x", [a], on(2)), specWith("y", [a], on(3))],
     {},
     "x.1@2 y.1@3",
@@ -136,9 +136,9 @@ const deployments: Readonly<
     { a: { 2: "network", 3: "data" } },
     /the copies may differ/,
   ],
-  "a silent node": [[specWith("x", [a])], { a: { 2: "unknown" } }, /cannot check whether node host2/],
-  "a silent node outside the constraints": [[specWith("x", [a], on(3))], { a: { 2: "unknown" } }, "x.1@3"],
-  "a claim outside the constraints": [[specWith("x", [a], on(2))], { a: { 3: "data" } }, "x.1@2"],
+  "an unresponsive node": [[specWith("x", [a])], { a: { 2: "unknown" } }, /cannot check whether node host2/],
+  "an unresponsive node that is excluded": [[specWith("x", [a], on(3))], { a: { 2: "unknown" } }, "x.1@3"],
+  "a copy on an excluded node": [[specWith("x", [a], on(2))], { a: { 3: "data" } }, "x.1@2"],
   "volumes on different nodes": [
     [specWith("x", [a, b])],
     { a: { 2: "data" }, b: { 3: "data" } },
@@ -147,7 +147,7 @@ const deployments: Readonly<
 };
 
 for (const [what, [services, copies, expected]] of Object.entries(deployments))
-  test(`first placement with ${what}`, async () => {
+  test(`initial placement with ${what}`, async () => {
     for (const ordered of [services, services.toReversed()]) {
       const world = await worldOf(3);
       const claims = new Map(
@@ -169,7 +169,7 @@ for (const [what, [services, copies, expected]] of Object.entries(deployments))
     }
   });
 
-test("neither a claim nor a constraint overrides a binding", async () => {
+test("neither a copy on another node nor a constraint overrides a volume binding", async () => {
   const world = await worldOf(2);
   await world.services.create(specWith("web", [a]));
   await world.run(2000);
@@ -185,7 +185,7 @@ test("neither a claim nor a constraint overrides a binding", async () => {
   assert.equal(placesOf(world), "renamed.1@1");
 });
 
-test("renaming a writer in a stack requires --prune", async () => {
+test("renaming a stack service that writes to a volume requires --prune", async () => {
   for (const mount of [a, nfs]) {
     const { services } = await worldOf(1);
     const deploy = (names: string[], prune = false) =>

@@ -28,16 +28,16 @@ for (const [search, scope, names] of [
   ["", "denied", "db.1 report.1"],
   ["", "problems", "cache cache.1 node3"],
 ] as const)
-  test(`the search "${search}" in the scope "${scope}" finds: ${names}`, () => {
+  test(`searching for "${search}" in scope "${scope}" matches: ${names}`, () => {
     assert.equal(namesOf(matchesOf(fabric, { search, scope })), names);
   });
 
-test("peers are the clients and the servers, but not theirs", () => {
+test("withPeers adds only direct clients and servers", () => {
   const app = matchesOf(fabric, { search: "shop_app.1", scope: "" }) ?? assert.fail();
   assert.equal(namesOf(withPeers(fabric, app)), "app.1 cache.1 db.1 proxy.1");
 });
 
-test("a service, a network and a node have containers as members", () => {
+test("membersOf returns the containers of a service, network or node", () => {
   const members = (name: string) =>
     namesOf(
       new Set(

@@ -37,7 +37,7 @@ const fabric: Fabric = {
   ],
 };
 
-test("the map for Graphviz", () => {
+test("renders the map as Graphviz DOT", () => {
   assert.equal(
     graphText(fabric, "dot", "network"),
     String.raw`digraph weft {
@@ -61,7 +61,7 @@ test("the map for Graphviz", () => {
   );
 });
 
-test("the map for Mermaid", () => {
+test("renders the map as Mermaid", () => {
   assert.equal(
     graphText(fabric, "mermaid", "network"),
     `flowchart LR
@@ -83,7 +83,7 @@ test("the map for Mermaid", () => {
   );
 });
 
-test("no name leaves its label", () => {
+test("escapes special characters in labels", () => {
   const hostile = { ...emptyFabric, items: [plainItem("container", '\\"]\n<b>&`_x_#')] };
   assert.ok(graphText(hostile, "dot", "node").includes('[label="\\\\\\"] <b>&amp;`_x_#"];'));
   assert.ok(
@@ -91,7 +91,7 @@ test("no name leaves its label", () => {
   );
 });
 
-test("a huge name is cut, and a warning is not red", () => {
+test("truncates long names and does not color warnings red", () => {
   const problems = fabric.problems.map(({ isLoss: _, ...problem }) => ({
     ...problem,
     Level: "warning" as const,

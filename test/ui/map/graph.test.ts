@@ -10,7 +10,7 @@ const fabric = fabricOf(withFaults(sampleCluster({ replicas: 2 })));
 const draw = (view: Partial<View>, shown: Fabric = fabric) =>
   graphOf(shown, { groupBy: "network", unfolded: new Set(), ...view });
 
-/** A card with a problem has an exclamation mark. */
+/** Returns the card titles in each group, with a "!" appended for each problem. */
 function groupsOf({ groups, cards }: Graph): Record<string, string> {
   const textOf = (id: string) =>
     cards
@@ -29,7 +29,7 @@ function linesOf({ cards, lines }: Graph): readonly string[] {
     .sort();
 }
 
-test("by network, a service has one card with the engines and the traffic of its tasks", () => {
+test("the network view shows one card per service, aggregating its tasks' engines and traffic", () => {
   const graph = draw({});
   assert.deepEqual(groupsOf(graph), {
     nodes: "node1 node2 node3!",
@@ -48,7 +48,7 @@ test("by network, a service has one card with the engines and the traffic of its
   ]);
 });
 
-test("by node, a service stands out only where its task fails", () => {
+test("the node view flags a service only on the node where its task is failing", () => {
   const graph = draw(
     { groupBy: "node" },
     { ...fabric, items: [...fabric.items, plainItem("service", "idle")] },
@@ -66,13 +66,13 @@ test("by node, a service stands out only where its task fails", () => {
   assert.equal(graph.cardOf.get("service:shop_db"), undefined);
 });
 
-test("the tasks of an unfolded service have their own cards and lines", () => {
+test("an expanded service shows a separate card and edges for each task", () => {
   const graph = draw({ unfolded: new Set(["service:shop_cache"]) });
   assert.equal(groupsOf(graph).shop_back, "shop_cache! shop_cache.1! shop_cache.2 shop_db shop_report");
   assert.ok(linesOf(graph).includes("shop_app shop_cache.2 allowed 6379/tcp 1800"));
 });
 
-test("an empty network has a frame, unless every host has it; outsiders have their own", () => {
+test("creates groups for external hosts and for empty networks other than the built-in ones", () => {
   const items = [
     plainItem("node", "a"),
     plainItem("network", "bridge", "a"),
@@ -91,7 +91,7 @@ test("an empty network has a frame, unless every host has it; outsiders have the
   assert.equal(groupsOf(draw({}, { ...fabric, items: [...items, plainItem("node", "b")] }))["new on a"], "");
 });
 
-test("a loss is a line between its nodes, and a line names only a few ports", () => {
+test("draws connectivity loss as an edge between nodes, and truncates long port lists", () => {
   const problem = {
     Code: "disk" as const,
     Subject: "",
@@ -112,7 +112,7 @@ test("a loss is a line between its nodes, and a line names only a few ports", ()
   ]);
 });
 
-test("a large map folds all but what must stay and what fails, and every item still has a card", () => {
+test("a large map collapses cards except pinned and failing ones, and maps every item to a card", () => {
   const large = fabricOf({ ...withFaults(sampleCluster({ nodes: 20, stacks: 2, replicas: 20 })), flows: [] });
   const fold: View["fold"] = (cards) => foldCards(cards, ({ title }) => title === "shop_report");
   const graph = draw({ groupBy: "node", fold }, large);
@@ -126,7 +126,7 @@ test("a large map folds all but what must stay and what fails, and every item st
   assert.deepEqual(groupsOf(draw({ fold })), groupsOf(draw({})));
 });
 
-test("of many lines, the chosen, the denied and the thick ones stay", () => {
+test("keeps selected, denied and high-traffic edges when there are too many to draw", () => {
   const line = (from: string, fields: Partial<Line> = {}): Line => ({
     from,
     to: "server",
@@ -152,7 +152,7 @@ test("of many lines, the chosen, the denied and the thick ones stay", () => {
   );
 });
 
-test("a map that folds has one group for all networks after the first hundred", () => {
+test("a collapsed map puts all networks after the first 100 in one group", () => {
   const items = Array.from({ length: 102 }, (_, at) => ({
     ...plainItem("container", `${at}`),
     networks: [`network:${at}`],
@@ -164,7 +164,7 @@ test("a map that folds has one group for all networks after the first hundred", 
   assert.equal(draw({}, { ...fabric, items }).groups.length, 102);
 });
 
-test("outside servers fold in their own group, however many networks there are", () => {
+test("collapses external servers into their own group regardless of the network count", () => {
   const items = Array.from({ length: 100 }, (_, at) => [
     { ...plainItem("container", `${at}`), networks: [`network:${at}`] },
     plainItem("external", `s${at}`),
@@ -173,7 +173,7 @@ test("outside servers fold in their own group, however many networks there are",
   assert.equal(groupsOf(draw({ fold }, { ...fabric, items }))["to outside"], "s0 s1 s2 97 more");
 });
 
-test("a service that a worker knows only by its tasks counts them", () => {
+test("shows a local task count for a service that a worker knows only through its tasks", () => {
   const items = [plainItem("service", "web"), { ...plainItem("container", "web.1"), service: "service:web" }];
   assert.equal(draw({}, { ...fabric, items }).cards[0]?.subtitle, "1/1 here");
 });

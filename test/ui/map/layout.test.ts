@@ -12,7 +12,7 @@ const ids = fabric.items.map(({ id }) => id);
 const graphWith = (view: Partial<View>, shown = fabric) =>
   graphOf(shown, { groupBy: "network", unfolded: new Set(), ...view });
 
-/** A window's width, and the graphs that it shows one after the other. */
+/** Generates a window width and a sequence of graphs to lay out in it. */
 const histories = fc
   .record({
     width: fc.integer({ min: 320, max: 2000 }),
@@ -63,7 +63,7 @@ function picture(graph: Graph, { cells }: Layout): readonly string[] {
   return Array.from(rows, (row = []) => Array.from(row, (title = ".") => title).join(" "));
 }
 
-test("each card lies in a frame of its group, overlaps nothing, and stays while others come and go", () =>
+test("cards stay inside their group's frame, never overlap and keep their position across updates", () =>
   forEachLayout(({ graph, layout, before, grid, width }) => {
     for (const { id, group } of graph.cards) {
       const cell = layout.cells.get(id) ?? assert.fail(id);
@@ -92,7 +92,7 @@ test("each card lies in a frame of its group, overlaps nothing, and stays while 
       }
   }));
 
-test("a line leads from its client's edge to its server's, in the window, and through no card", () =>
+test("routes each edge from client to server within the window without crossing a card", () =>
   forEachLayout(({ graph, layout, grid, width }) => {
     const boxes = new Map(Array.from(layout.cells, ([id, cell]) => [id, grid.card(cell)]));
     const touches = (id: string, [x, y]: Point = [0, 0]) =>
@@ -117,7 +117,7 @@ test("a line leads from its client's edge to its server's, in the window, and th
     }
   }));
 
-test("the networks of a stack lie side by side, clients before their servers", () => {
+test("places a stack's networks side by side, with clients before servers", () => {
   const graph = graphWith({});
   const stack = (name: string) => [
     `${name}_proxy ${name}_app ${name}_db`,
@@ -133,12 +133,12 @@ test("the networks of a stack lie side by side, clients before their servers", (
   assert.equal(picture(quiet, layoutOf(quiet, 4))[1], "blog_cache blog_app blog_proxy");
 });
 
-test("by node, the nodes lie side by side, each above its containers", () => {
+test("the node view places nodes side by side, each above its containers", () => {
   const graph = graphWith({ groupBy: "node" });
   assert.equal(picture(graph, layoutOf(graph, 4))[0], "node1 node2 node3");
 });
 
-test("a frame grows and shrinks at its lower end, and a newcomer takes a free cell", () => {
+test("frames grow and shrink at the bottom, and new cards reuse free cells", () => {
   let layout: Layout | undefined;
   const show = (...names: readonly string[]) => {
     const graph = graphWith({ only: new Set(names.map((name) => `service:shop_${name}`)) });
@@ -153,7 +153,7 @@ test("a frame grows and shrinks at its lower end, and a newcomer takes a free ce
   assert.equal(show("report", "app"), "shop_report,shop_app,1+1");
 });
 
-test("two lines between the same cards share no corner, and neighbours get a straight line", () => {
+test("edges between the same two cards share no corners, and are straight for adjacent cards", () => {
   const frames = [{ group: "", column: 0, row: 0, columns: 3, rows: 3 }];
   const lines = [
     ["a", "b"],
@@ -178,7 +178,7 @@ test("two lines between the same cards share no corner, and neighbours get a str
   }
 });
 
-test("a corner is round, and takes at most half of a stretch", () => {
+test("rounds corners using at most half of each segment", () => {
   assert.equal(
     pathOf([
       [0, 0],

@@ -6,7 +6,7 @@ import { wayOf } from "../../../src/ui/map/trace-way.ts";
 import { sampleNetwork, sampleSummary } from "../../api/fake-service.ts";
 import { fabricOf, sampleCluster, withFaults } from "../sample-cluster.ts";
 
-test("a form becomes a request, or says what is wrong", () => {
+test("converts the trace form to a request or returns a validation error", () => {
   const withPort = (port: string) => traceRequestOf({ from: " a", to: "b ", port });
   assert.deepEqual([" ", "1", " 65535/UDP"].map(withPort), [
     { From: "a", To: "b", Protocol: "tcp" },
@@ -22,7 +22,7 @@ test("a form becomes a request, or says what is wrong", () => {
     assert.match(String(traceRequestOf({ ...ends, port: "" })), /needs a start and a target/);
 });
 
-test("the likely port is the client's own, or else an allowed one of others", () => {
+test("suggests a port the client has used, falling back to one allowed for other clients", () => {
   const cluster = sampleCluster();
   const flows = cluster.flows.map((flow) => ({
     ...flow,
@@ -40,7 +40,7 @@ test("the likely port is the client's own, or else an allowed one of others", ()
     assert.equal(likelyPort(fabric, item(client), item(server)), port);
 });
 
-test("a way visits the card of each hop, or that of its node, and the answer adds no lines", () => {
+test("maps each trace hop to its card or its node's card, and draws no edges for the return path", () => {
   const cardOf = new Map([
     ["container:web@a", "web"],
     ["container:web@b", "other web"],
@@ -59,7 +59,7 @@ test("a way visits the card of each hop, or that of its node, and the answer add
   );
 });
 
-test("a probe goes to the card that was chosen, or the page says why it cannot", () => {
+test("resolves the selected card to a probe target or explains why there is none", () => {
   const cluster = sampleCluster();
   const networks = {
     local: ["loc"],
@@ -106,14 +106,14 @@ test("a probe goes to the card that was chosen, or the page says why it cannot",
     );
 });
 
-test("a node's probe to a service goes to a task that runs", () => {
+test("a probe from a node to a service targets a running task", () => {
   const fabric = fabricOf(withFaults(sampleCluster({ replicas: 2 })));
   const item = (name: string) => fabric.items.find((one) => one.name === name) ?? assert.fail();
   for (const items of [fabric.items, fabric.items.toReversed()])
     assert.deepEqual(targetOf({ ...fabric, items }, item("node1"), item("shop_cache")), { to: "10.0.0.7" });
 });
 
-test("without a cluster, a probe to the host goes to the client's gateway", () => {
+test("on a standalone host, a probe to the host targets the client's gateway", () => {
   const fabric = fabricOf({
     ...sampleCluster({ nodes: 0, stacks: 0 }),
     networks: [sampleNetwork],

@@ -1,4 +1,5 @@
-// The page in Chromium, on a lab that runs examples/shop. The steps share one deployment, because it takes long.
+// Tests the UI in Chromium against a lab running examples/shop. Deploying is slow, so all steps share one
+// deployment.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
@@ -11,7 +12,7 @@ import { until } from "../../e2e/until.ts";
 import { startUi } from "../running-ui.ts";
 import { type MapPage, withMap } from "./map-page.ts";
 
-/** Playwright calls a straight line invisible, because its box has no height. */
+/** Playwright treats a straight line as invisible because its bounding box has zero height. */
 const attached = { state: "attached" } as const;
 const detached = { state: "detached" } as const;
 
@@ -28,7 +29,7 @@ const steps = [
   outlivesDaemon,
 ];
 
-clusterTests()("the map follows a lab with the example stack", (scene) =>
+clusterTests()("the map shows live changes in a lab running the example stack", (scene) =>
   withExample("shop", scene, async (user) => {
     const deploy = await prepareShop(user);
     await user.weft(["node", "update", "--label-add", "database=true", "node2"]);
@@ -80,10 +81,10 @@ async function followsScaling(map: MapPage, { nodes: [one] }: ClusterScene): Pro
     .nth(3)
     .waitFor();
   await Promise.all([
-    timed("a scaled service shows", hasFourTasks),
+    timed("scaled service shown", hasFourTasks),
     one.ok("service", "scale", "shop_proxy=4"),
   ]);
-  await timed("its running tasks show", map.card("shop_proxy").getByText("4/4 tasks").waitFor());
+  await timed("running tasks shown", map.card("shop_proxy").getByText("4/4 tasks").waitFor());
   assert.deepEqual(await map.places(), places);
 }
 
@@ -147,7 +148,10 @@ async function showsFailingTask(map: MapPage, { nodes: [one] }: ClusterScene): P
   await map.card("broken").waitFor(detached);
 }
 
-/** weft refuses such a name, so a label has it here. looks.full.test.ts has a daemon that refuses nothing. */
+/**
+ * Puts the XSS payload in a label because weft rejects it as a name. looks.full.test.ts covers names using a
+ * fake daemon.
+ */
 async function takesScriptAsText(map: MapPage, { nodes: [, two] }: ClusterScene): Promise<void> {
   const script = "<img src=x onerror=alert(1)>";
   assert.match(await two.refusal("run", "--name", script, "--rootfs", "/var/lib/rootfs", "true"), /invalid/i);
@@ -165,7 +169,7 @@ async function refusesOthers({ page }: MapPage): Promise<void> {
     url.replace("127.0.0.1", "rebound.example"),
   ])
     assert.equal((await other.goto(address))?.status(), 403, address);
-  // Another site has learnt the token.
+  // Simulate another site that has obtained the token.
   const site = createServer((_, answer) =>
     answer.setHeader("Content-Type", "text/html").end(`<form method="post" action="${url}trace"><button>`),
   );
@@ -191,7 +195,7 @@ async function showsCut(map: MapPage, { lab }: ClusterScene): Promise<void> {
   const loss = map.line("lost", "node2", "node3");
   await loss.waitFor(detached);
   await lab.ok("cut", "node2", "node3");
-  await timed("a cut shows", loss.waitFor(attached));
+  await timed("partition shown", loss.waitFor(attached));
   await map.panel
     .getByRole("article")
     .filter({ hasText: /connection of node2 and node3.*What to do/s })
@@ -207,8 +211,8 @@ async function outlivesDaemon(map: MapPage, { lab, nodes: [, two] }: ClusterScen
   await lab.ok("start", "node1");
   await timed("the page is live again", map.page.getByRole("alert").waitFor(detached));
   await two.run("newcomer", "--network", "shop_front");
-  // The nodes begin to watch a moment after the restart, and see no connection that has ended before.
-  await until("the flows of a new container show", async () => {
+  // Retry, because flow monitoring resumes shortly after the restart and misses earlier connections.
+  await until("the new container's flows appear", async () => {
     await lab.run(..."exec node2 weft exec newcomer wget -qO- http://proxy/".split(" "));
     return (await map.line("allowed", "newcomer", "shop_proxy").count()) > 0;
   });

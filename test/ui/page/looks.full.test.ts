@@ -1,4 +1,5 @@
-// The page in Chromium, with a fake daemon behind the real command. The screenshots are in dist/screenshots, for people to look at.
+// Tests the real `weft ui` in Chromium against a fake daemon. Screenshots are saved to dist/screenshots for
+// manual review.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -30,7 +31,7 @@ function withMapOf(daemon: Partial<AllOperations>, work: (map: MapPage) => Promi
 
 const windows = { narrow: { width: 390, height: 844 }, wide: { width: 1440, height: 900 } };
 
-/** Looks at the page in both sizes and both colours. */
+/** Checks the layout at both viewport sizes, and takes light and dark screenshots of each. */
 async function assertReadable(map: MapPage, name: string): Promise<void> {
   for (const [size, viewport] of Object.entries(windows)) {
     await map.page.setViewportSize(viewport);
@@ -51,7 +52,7 @@ for (const size of [
 ]) {
   const cluster = withFaults(sampleCluster(size));
   const { length } = cluster.tasks;
-  test(`with ${length} containers, no label overlaps another or is cut off`, () =>
+  test(`no labels overlap or are clipped with ${length} containers`, () =>
     withMapOf(
       daemonOf(() => cluster),
       async (map) => {
@@ -78,13 +79,13 @@ const loneHost: Partial<AllOperations> = {
   containers: () => [],
 };
 
-test("an empty host says what to do first", () =>
+test("shows getting-started instructions on an empty host", () =>
   withMapOf(loneHost, async (map) => {
     await map.page.getByText("weft network create app").waitFor();
     await assertReadable(map, "empty");
   }));
 
-test("1000 containers without services fold, and the search finds each", () => {
+test("collapses 1000 standalone containers but still finds them by search", () => {
   const containers = Array.from({ length: 1000 }, (_, at) => ({ ...sampleSummary, Name: `job-${at + 1}` }));
   return withMapOf({ ...loneHost, containers: () => containers }, async (map) => {
     const places = await map.places();
@@ -100,7 +101,7 @@ test("1000 containers without services fold, and the search finds each", () => {
   });
 });
 
-test("the keyboard alone searches, selects, traces, and reaches the tables", () =>
+test("supports search, selection, tracing and tables with only the keyboard", () =>
   withMapOf(daemonOf(sampleCluster), async (map) => {
     const { keyboard } = map.page;
     const press = async (keys: string) => {
@@ -126,7 +127,7 @@ test("the keyboard alone searches, selects, traces, and reaches the tables", () 
     await map.page.getByRole("cell", { name: "1500" }).first().waitFor();
   }));
 
-test("a script as the name of anything stays a text", () => {
+test("renders HTML in names and messages as plain text", () => {
   const script = `"><img src=x onerror=alert(1)></title></svg><script>alert(2)</script>`;
   const daemon: Partial<AllOperations> = {
     ...loneHost,
@@ -172,7 +173,7 @@ test("a script as the name of anything stays a text", () => {
   });
 });
 
-test("long names stay apart and readable, and the tables can make room", () => {
+test("keeps long names distinct and readable, and lets the user hide the tables", () => {
   const names = ["payment", "invoice"].map(
     (word) => `customer-portal-production-${word}-worker-eu-central-1`,
   );
@@ -189,7 +190,7 @@ test("long names stay apart and readable, and the tables can make room", () => {
   });
 });
 
-test("the tasks of a service unfold beside the other cards, and the menu filters them", () =>
+test("expands a service's tasks without moving other cards, and filters them from the menu", () =>
   withMapOf(daemonOf(sampleCluster), async (map) => {
     const places = await map.places();
     await map.card("shop_db").click();
@@ -201,7 +202,7 @@ test("the tasks of a service unfold beside the other cards, and the menu filters
     assert.deepEqual(Object.keys(await map.places()), ["shop_db.1"]);
   }));
 
-test("a page that has been hidden for five minutes lets the daemon rest, and goes on when it is shown", () => {
+test("disconnects from the daemon after the tab is hidden for five minutes, and reconnects when shown", () => {
   const streams: AbortSignal[] = [];
   const events: AllOperations["events"] = ({ signal }) => {
     streams.push(signal);
@@ -215,9 +216,9 @@ test("a page that has been hidden for five minutes lets the daemon rest, and goe
     await page.clock.install();
     await hide(true);
     await page.clock.fastForward("05:00");
-    await until("the stream has ended", () => streams[0]?.aborted === true);
+    await until("the stream is closed", () => streams[0]?.aborted === true);
     await hide(false);
     await page.getByRole("alert").waitFor({ state: "detached" });
-    await until("a new stream has begun", () => streams.length === 2);
+    await until("a new stream is opened", () => streams.length === 2);
   });
 });

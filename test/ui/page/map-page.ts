@@ -1,9 +1,9 @@
-// The page of `weft ui` in Debian's Chromium.
+// Helpers for driving `weft ui` in Debian's Chromium.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { type BrowserContextOptions, chromium, type Locator, type Page } from "playwright-core";
 
-/** Finds the parts of the page as a user names them. */
+/** Page object that locates UI elements by their user-visible names. */
 export class MapPage {
   readonly page: Page;
   readonly panel: Locator;
@@ -17,7 +17,7 @@ export class MapPage {
     return this.page.getByRole("button", { name, exact: true });
   }
 
-  /** `look` is a selector, such as `.problem`. */
+  /** `look` is an additional CSS selector, such as `.problem`. */
   card(name: string, look = ""): Locator {
     return this.page.locator(`.card${look}`, { has: this.page.getByText(name, { exact: true }) });
   }
@@ -26,19 +26,19 @@ export class MapPage {
     return this.page.locator(`.lines .${kind}`, { hasText: `${from} → ${to}:` });
   }
 
-  /** Opens one of the tables. Returns its rows. */
+  /** Opens the named table and returns its rows. */
   async rowsOf(table: string): Promise<Locator> {
     await this.button(table).click();
     return this.page.getByRole("region", { name: table }).locator("tbody tr");
   }
 
-  /** Returns the place of each card on the map, by its title. */
+  /** Returns each card's position, keyed by title. */
   places(): Promise<Readonly<Record<string, string>>> {
     return this.page.evaluate(`Object.fromEntries([...document.querySelectorAll(".card")].map((card) =>
       [card.querySelector("strong").textContent, card.offsetLeft + " " + card.offsetTop]))`);
   }
 
-  /** Returns the labels that overlap, that are cut off, or that leave the window sideways, as the browser has laid them out. */
+  /** Returns up to five layout problems: labels that overlap, are clipped or overflow horizontally. */
   flaws(): Promise<readonly string[]> {
     return this.page.evaluate(`(() => {
       const all = (selector) => [...document.querySelectorAll(selector)].map((element) => [element, element.getBoundingClientRect()]);
@@ -55,14 +55,17 @@ export class MapPage {
   }
 }
 
-/** Opens the map in a new browser. Fails if the page throws, opens a dialog, breaks its security policy, or asks another server. */
+/**
+ * Opens the map in a new browser. Fails if the page throws, opens a dialog, violates its Content Security
+ * Policy or sends a request to another server.
+ */
 export async function withMap(
   url: string,
   work: (map: MapPage) => Promise<void>,
   options: BrowserContextOptions = {},
 ): Promise<void> {
   const executablePath = execFileSync("which", ["chromium"], { encoding: "utf8" }).trim();
-  // With these options, Chromium cannot reach its maker's servers.
+  // Prevent Chromium from contacting Google's servers.
   const args = [
     "--no-proxy-server",
     "--host-resolver-rules=MAP rebound.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
@@ -73,7 +76,7 @@ export async function withMap(
       await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options })
     ).newPage();
     const faults: string[] = [];
-    page.setDefaultTimeout(90_000); // only what is broken takes so long
+    page.setDefaultTimeout(90_000); // only reached on a real failure
     page.on("pageerror", (error) => faults.push(String(error.stack)));
     page.on(
       "dialog",

@@ -17,7 +17,7 @@ import { type TestParts, withParts } from "../test-parts.ts";
 
 interface Scene extends TestParts, PageServer {
   readonly origin: string;
-  /** `line` is the method and the path. */
+  /** `line` is the method and path, such as "GET /". */
   readonly send: (
     line: string,
     headers?: http.OutgoingHttpHeaders,
@@ -36,7 +36,7 @@ function withPage(operations: Partial<AllOperations>, work: (scene: Scene) => Pr
         http.request(origin, { method, path, headers, agent: false }).end(body),
         "response",
       );
-      return answer.on("error", () => {}); // the test's end cuts it
+      return answer.on("error", () => {}); // reset during teardown
     };
     await work({ ...parts, ...page, origin, send }).finally(() => server.close().closeAllConnections());
   });
@@ -44,7 +44,7 @@ function withPage(operations: Partial<AllOperations>, work: (scene: Scene) => Pr
 
 const form = { From: "web", To: "db", Port: 80, Protocol: "tcp" };
 
-test("without the token, no path answers, and the daemon hears nothing", () =>
+test("rejects every request without the token and never calls the daemon", () =>
   withPage({}, async ({ send, path, origin, calls }) => {
     assert.match(path, /^\/[0-9a-f]{32}\/$/);
     for (const wrong of [
@@ -61,7 +61,7 @@ test("without the token, no path answers, and the daemon hears nothing", () =>
     assert.deepEqual(calls, []);
   }));
 
-test("with the token, only the page itself and a link get an answer", () =>
+test("allows only same-origin requests and top-level navigation, even with the token", () =>
   withPage({}, async ({ send, path, origin }) => {
     const link = { "sec-fetch-site": "cross-site", "sec-fetch-dest": "document" };
     for (const [headers, get, post] of [
@@ -90,7 +90,7 @@ test("with the token, only the page itself and a link get an answer", () =>
     }
   }));
 
-test("each answer has the strict headers", () =>
+test("sets strict security headers on every response", () =>
   withPage({}, async ({ send, path }) => {
     for (const target of ["/", `${path}fabric`, `${path}matrix?network=app`, `${path}nothing`]) {
       const { headers } = await send(`GET ${target}`);
@@ -107,7 +107,7 @@ test("each answer has the strict headers", () =>
     }
   }));
 
-test("the token leads to a trace and a matrix, and to nothing else of the API", () =>
+test("exposes only the trace and matrix calls of the daemon API", () =>
   withPage({}, async ({ send, path, origin, calls }) => {
     const status = async (line: string, body?: string) =>
       (await send(line.replace(" ", ` ${path}`), { origin }, body)).statusCode;
@@ -130,7 +130,7 @@ test("the token leads to a trace and a matrix, and to nothing else of the API", 
     ]);
   }));
 
-test("the daemon's refusal reaches the page, without marks that turn the text", () =>
+test("forwards daemon errors with bidi control characters replaced", () =>
   withPage(
     { trace: () => Promise.reject(new WeftError("CONTAINER_NOT_FOUND", "no \u202ebew")) },
     async ({ send, path, origin }) => {
@@ -139,7 +139,7 @@ test("the daemon's refusal reaches the page, without marks that turn the text", 
     },
   ));
 
-test("the ticket works once, and not for another user", () =>
+test("the login ticket is single-use and is rejected for other OS users", () =>
   withPage({}, async ({ send, path, ticketPath, origin }) => {
     await assert.rejects(
       promisify(execFile)("busybox", ["wget", "-Y", "off", "-qO-", origin + ticketPath], {
@@ -152,7 +152,7 @@ test("the ticket works once, and not for another user", () =>
     assert.equal((await send(`GET ${ticketPath}`)).statusCode, 403);
   }));
 
-test("a page gets the whole fabric and then what changes, and the watch ends with the page", () => {
+test("streams a full snapshot followed by changes, and stops watching when the page disconnects", () => {
   let cluster = { ...sampleCluster(), flows: [] };
   const streams: AbortSignal[] = [];
   const events: AllOperations["events"] = ({ signal }) => {
@@ -179,7 +179,7 @@ test("a page gets the whole fabric and then what changes, and the watch ends wit
   });
 });
 
-test("four pages get a stream, and neither HEAD nor a second request on a connection gets one", () =>
+test("allows at most four streams, and opens none for HEAD or pipelined requests", () =>
   withPage({}, async ({ send, path, origin }) => {
     assert.equal((await send(`HEAD ${path}fabric`, { origin })).statusCode, 400);
     const socket = connect(Number(new URL(origin).port), "127.0.0.1");
@@ -188,21 +188,21 @@ test("four pages get a stream, and neither HEAD nor a second request on a connec
     const status = async () => (await send(`GET ${path}fabric`)).statusCode;
     for (const wanted of [200, 200, 200, 429]) assert.equal(await status(), wanted);
     socket.destroy();
-    await until("its place is free", async () => (await status()) === 200);
+    await until("a stream slot is free", async () => (await status()) === 200);
   }));
 
-test("many requests on one connection start one watch", (context) =>
+test("pipelined requests on one connection start only one watch", (context) =>
   withPage({}, async ({ path, origin, clock }) => {
     const sleep = context.mock.method(clock, "sleep");
     const socket = connect(Number(new URL(origin).port), "127.0.0.1");
     socket.write(`GET ${path}fabric HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(4));
     await once(socket, "data");
     socket.destroy();
-    // Each watch waits so long before its first message.
+    // Each watch sleeps 1500 ms before its first message, so count those sleeps.
     assert.equal(sleep.mock.calls.filter(({ arguments: [ms] }) => ms === 1500).length, 1);
   }));
 
-test("the daemon's answer reaches the page without marks that turn the text", () =>
+test("forwards daemon responses with bidi control characters replaced", () =>
   withPage(
     { matrix: async () => ({ Network: "app", Groups: [], Ports: [], Warnings: ["\u202ebew"] }) },
     async ({ send, path }) => {
@@ -210,6 +210,6 @@ test("the daemon's answer reaches the page without marks that turn the text", ()
     },
   ));
 
-test("a connection that the kernel does not list is not the user's", () => {
+test("does not trust a connection that is missing from the kernel's socket table", () => {
   assert.equal(isFromOwnUser(new Socket()), false);
 });

@@ -5,8 +5,8 @@ import { type AllOperations, everythingOf } from "../../api/fake-service.ts";
 import { openStream } from "../sample-cluster.ts";
 import { withParts } from "../test-parts.ts";
 
-for (const cause of ["signal", "time limit"])
-  test(`a request ends at the daemon with its ${cause}`, () => {
+for (const cause of ["signal", "timeout"])
+  test(`cancels the daemon request when its ${cause} fires`, () => {
     let request: AbortSignal | undefined;
     const flows: AllOperations["flows"] = ({ signal }) => {
       request = signal;
@@ -17,9 +17,13 @@ for (const cause of ["signal", "time limit"])
       const failed = assert.rejects(
         askDaemon(parts, { withinMs: 9000, signal: done.signal }, (client) => everythingOf(client.flows())),
       );
-      await parts.clock.until("it has arrived", () => request !== undefined);
+      await parts.clock.until("the request arrives", () => request !== undefined);
       if (cause === "signal") done.abort();
-      await parts.clock.until("it has ended", () => request?.aborted === true, cause === "signal" ? 0 : 9000);
+      await parts.clock.until(
+        "the request is aborted",
+        () => request?.aborted === true,
+        cause === "signal" ? 0 : 9000,
+      );
       await failed;
     });
   });

@@ -5,7 +5,7 @@ import { ClusterFlows } from "../../../src/ui/watch/cluster-flows.ts";
 import { inTurn, sampleFlow } from "../../api/fake-service.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
 
-test("a node that floods, or that never ends its answer, harms only its own flows", async () => {
+test("a node that floods or never completes its response affects only its own flows", async () => {
   const flows = new ClusterFlows(new TestClock());
   await flows.follow(
     inTurn([
@@ -27,7 +27,7 @@ test("a node that floods, or that never ends its answer, harms only its own flow
   assert.deepEqual([flows.list(), flows.gaps()], [[], []]);
 });
 
-test("a node's earlier bytes make no rate, and its rate counts from its own first report", async () => {
+test("excludes historical bytes from the rate and measures it from each node's first report", async () => {
   const flows = new ClusterFlows({ monotonic: () => 60_000 });
   await flows.follow(
     inTurn<FlowReport>([{ Type: "complete", Node: "east" }, sampleFlow, { ...sampleFlow, Node: "west" }]),
@@ -38,7 +38,7 @@ test("a node's earlier bytes make no rate, and its rate counts from its own firs
   );
 });
 
-test("the old bytes of a restarted node make no rate", async () => {
+test("resets a node's flow rates when its daemon restarts", async () => {
   const [flows, { Node }] = [new ClusterFlows(new TestClock()), sampleFlow];
   await flows.follow(
     inTurn<FlowReport>([

@@ -11,9 +11,9 @@ import { type TestParts, withParts } from "../test-parts.ts";
 
 interface Scene extends TestParts {
   readonly watch: FabricWatch;
-  /** Changes the cluster, and tells of it by an event. */
+  /** Updates the fake cluster and emits an event of the given type. */
   readonly change: (type: Event["Type"], fields?: Partial<SampleCluster>) => void;
-  /** Waits until a field of the fabric matches, as JSON. */
+  /** Waits until the JSON of a snapshot field matches `pattern`. */
   readonly shows: (field: keyof Fabric, pattern: RegExp, ...longerSleeps: readonly number[]) => Promise<void>;
 }
 
@@ -37,19 +37,19 @@ function withWatch(own: Partial<AllOperations>, work: (scene: Scene) => Promise<
         ...longer,
       );
     try {
-      await parts.clock.until("the watch follows the events", () => emitter.listenerCount("event") === 1);
+      await parts.clock.until("the watch subscribes to events", () => emitter.listenerCount("event") === 1);
       await work({ ...parts, watch, change, shows });
     } finally {
       done.abort();
     }
-    await parts.clock.until("no stream is left", () => emitter.listenerCount("event") === 0);
+    await parts.clock.until("all streams are closed", () => emitter.listenerCount("event") === 0);
   });
 }
 
 const none = /^(\[\]|"")$/;
 const never = () => new Promise<never>(() => {});
 
-test("the watch only reads, and an event brings its change at once", () =>
+test("makes only read-only calls and refreshes immediately on an event", () =>
   withWatch({}, async ({ watch, change, shows, calls }) => {
     await watch.untilComplete();
     assert.deepEqual([watch.snapshot().gaps, watch.snapshot().pings.length], [[], 2]);
@@ -75,14 +75,14 @@ test("the watch only reads, and an event brings its change at once", () =>
     assert.equal(calls.filter(([name]) => name === "pingNodes" || name === "events").length, 2);
   }));
 
-test("a node's event brings the probes and the checks forward", () =>
+test("a node event reruns the probes and doctor checks early", () =>
   withWatch({}, async ({ change, clock, calls }) => {
     change("node");
     for (const wanted of ["pingNodes", "clusterDoctor"])
       await clock.until(wanted, () => calls.filter(([name]) => name === wanted).length > 1, 5000);
   }));
 
-test("a node that hangs does not hold up a scaled service, and the map says what it waits for", () =>
+test("a hung node does not delay service updates, and the map reports the missing data", () =>
   withWatch({ clusterContainers: never }, async ({ change, shows }) => {
     change("service", sampleCluster({ replicas: 2 }));
     await shows("items", /shop_db\.2/);
@@ -90,7 +90,7 @@ test("a node that hangs does not hold up a scaled service, and the map says what
     await shows("gaps", /^\["cannot read the containers: the daemon has not answered for 45 s/, 45_000);
   }));
 
-test("a silent node keeps its containers", () =>
+test("keeps showing the containers of an unresponsive node", () =>
   withWatch({}, async ({ watch, change, shows }) => {
     await watch.untilComplete();
     change("node", { containers: [{ Node: "node2", Items: [], Failure: "it is away" }] });
@@ -98,7 +98,7 @@ test("a silent node keeps its containers", () =>
     await shows("items", /"state":"its node is silent"/);
   }));
 
-test("in an outage the last map stays, and after a restart the streams begin anew", () => {
+test("keeps the last map during an outage and reopens streams after a daemon restart", () => {
   let [isDown, hasRestarted] = [false, false];
   const policies = () => {
     if (isDown) throw new WeftError("DAEMON_UNREACHABLE", "it is gone");
@@ -116,7 +116,7 @@ test("in an outage the last map stays, and after a restart the streams begin ane
       [isDown, hasRestarted] = [false, true];
       await shows("outage", none);
       await clock.until(
-        "the events begin anew",
+        "the event stream reopens",
         () => calls.filter(([name]) => name === "events").length === 2,
       );
       assert.deepEqual(watch.snapshot().items, items);
@@ -130,7 +130,7 @@ for (const [code, gaps, pings] of [
   ["NODE_CLONED", /one node's view/, 2],
   ["NO_QUORUM", /one node's view/, 2],
 ] as const)
-  test(`a daemon that says ${code} shows its own host`, () =>
+  test(`falls back to the local host's view when the daemon returns ${code}`, () =>
     withWatch({ nodes: () => Promise.reject(new WeftError(code, "no")) }, async ({ watch, shows, calls }) => {
       await watch.untilComplete();
       await shows("items", /container:db@node1/);
@@ -143,7 +143,7 @@ for (const [code, gaps, pings] of [
       assert.ok(calls.some(([name]) => name === "doctor"));
     }));
 
-test("missing flows are named for as long as they are missing, and earlier bytes make no rate", () => {
+test("reports missing flows until they recover, and excludes historical bytes from the rate", () => {
   let reports: FlowReport[] = [
     { Type: "missing", Node: "node2", Reason: "it is down" },
     { Type: "lost", Node: "node1", Source: "scanner", Count: 9 },
@@ -158,7 +158,7 @@ test("missing flows are named for as long as they are missing, and earlier bytes
   });
 });
 
-test("after a node is renamed, the streams begin anew, and its address has the new name", () =>
+test("reopens streams after a node is renamed and resolves its address to the new name", () =>
   withWatch({}, async ({ change, shows }) => {
     const nodes = sampleCluster().nodes.map((node) => ({
       ...node,
@@ -171,7 +171,7 @@ test("after a node is renamed, the streams begin anew, and its address has the n
     await shows("traffic", /"to":"node:renamed"[^}]*"bytesPerSecond":2048/);
   }));
 
-test("a new problem is checked again soon, and then less often", () => {
+test("rechecks a new problem with exponential backoff", () => {
   let runs = 0;
   const clusterDoctor = async () => [
     {
@@ -190,14 +190,14 @@ test("a new problem is checked again soon, and then less often", () => {
   ];
   return withWatch({ clusterDoctor }, async ({ shows, clock }) => {
     await shows("problems", /run 2/, 5000);
-    await clock.until("the pause has doubled", () => clock.hasSleep(4000), 5000);
+    await clock.until("the interval doubles", () => clock.hasSleep(4000), 5000);
     await shows("problems", none, 5000, 4000);
-    await clock.until("the pause is the usual one", () => clock.hasSleep(60_000), 5000);
+    await clock.until("the interval resets", () => clock.hasSleep(60_000), 5000);
     assert.equal(runs, 3);
   });
 });
 
-test("a sick container, missing checks and too many flows reach the map", () =>
+test("reports a restarting container, missing checks and flow aggregation on the map", () =>
   withWatch(
     { clusterDoctor: async () => [{ Node: "node2", Items: [], Failure: "it is away" }] },
     async ({ change, shows }) => {
@@ -210,7 +210,7 @@ test("a sick container, missing checks and too many flows reach the map", () =>
     },
   ));
 
-test("a host that joins a cluster as a worker begins to probe", () => {
+test("starts probing once the host joins a cluster as a worker", () => {
   let error = new WeftError("NOT_IN_CLUSTER", "no");
   return withWatch({ nodes: () => Promise.reject(error) }, async ({ change, shows }) => {
     error = new WeftError("NOT_A_MANAGER", "no");
@@ -219,7 +219,7 @@ test("a host that joins a cluster as a worker begins to probe", () => {
   });
 });
 
-test("a node's new address is known without a new stream", () =>
+test("picks up a node's new address without reopening the stream", () =>
   withWatch({}, async ({ change, shows }) => {
     const Address = "198.51.100.7";
     change("service", {
@@ -230,7 +230,7 @@ test("a node's new address is known without a new stream", () =>
     await shows("traffic", /"to":"node:node2"/);
   }));
 
-test("the last 200 events stay in the order of their times, and the stream's end brings a reading forward", () => {
+test("keeps the last 200 events sorted by time, and refreshes early when the stream ends", () => {
   const all = Array.from({ length: 201 }, (_, at) => ({
     ...sampleEvent(at),
     Time: new Date(1000 - at).toISOString(),
@@ -243,11 +243,11 @@ test("the last 200 events stay in the order of their times, and the stream's end
     const ids = () => watch.snapshot().events.map(({ Id }) => Id);
     try {
       await parts.clock.until(
-        "it reads again",
+        "the watch refreshes",
         () => parts.calls.filter(([name]) => name === "info").length > 1,
       );
       waiting.push(...all);
-      await parts.clock.until("all events have come", () => ids().includes("200"));
+      await parts.clock.until("all events arrive", () => ids().includes("200"));
       assert.deepEqual(
         ids(),
         all.slice(1).map(({ Id }) => Id),

@@ -4,7 +4,7 @@ import { withKnownEnds } from "../../../src/ui/watch/flow-ends.ts";
 import { sampleFlow, sampleNetwork, sampleNode } from "../../api/fake-service.ts";
 import { sampleCluster } from "../sample-cluster.ts";
 
-test("a node's address and one of the overlay's own are not outside, at either end", () => {
+test("classifies node and overlay addresses as internal at either end of a flow", () => {
   for (const [Address, Network, known] of [
     ["192.0.2.3", "shop_back", { Kind: "node", Name: "node3" }],
     ["172.18.0.9", "shop_back", { Kind: "container", Network: "shop_back" }],
@@ -23,7 +23,7 @@ test("a node's address and one of the overlay's own are not outside, at either e
     }
 });
 
-test("a data address names its node, and a known end and a neighbour on a LAN stay as they are", () => {
+test("resolves a data path address to its node, and leaves known endpoints and LAN hosts unchanged", () => {
   const records = {
     ...sampleCluster(),
     nodes: [sampleNode, { ...sampleNode, UniqueName: "east.1f1f1f1f1f1f", DataAddress: "10.9.0.2" }],

@@ -14,7 +14,7 @@ function newTable() {
   return { time, table, add, rows };
 }
 
-test("the rate is the mean of the last ten seconds, and a total adds nothing to it", () => {
+test("averages the rate over the last ten seconds and ignores cumulative totals", () => {
   const { time, add, rows } = newTable();
   add({ Count: 5, Bytes: 1e9 }, "total");
   add();
@@ -30,7 +30,7 @@ test("the rate is the mean of the last ten seconds, and a total adds nothing to 
   assert.deepEqual(rows(), ["allowed 8 0"]);
 });
 
-test("an allowed stranger hides no denied one, and a denial goes with its policy", () => {
+test("tracks allowed and denied external clients separately, and expires outdated denials", () => {
   const { time, table, add, rows } = newTable();
   const from = (Name: string) => ({ From: { Kind: "external", Name, Address: Name } }) as const;
   add({ ...from("192.0.2.8"), Verdict: "denied", Bytes: undefined });
@@ -42,7 +42,7 @@ test("an allowed stranger hides no denied one, and a denial goes with its policy
   assert.deepEqual(rows(), ["allowed 1 1000"]);
 });
 
-test("each server and port has its own flow, and all outside clients are one", () => {
+test("keys flows by endpoints, port and protocol, and merges all external clients", () => {
   const { add, rows } = newTable();
   for (const fields of [
     {},
@@ -56,7 +56,7 @@ test("each server and port has its own flow, and all outside clients are one", (
   assert.deepEqual(rows().slice(4), ["allowed 1 1000", "allowed 2 2000"]);
 });
 
-test("a scan fills only its client's share, and forgotten flows make room", () => {
+test("a port scan fills only that client's quota, and expired flows free capacity", () => {
   const { time, table, add } = newTable();
   const scan = (Name: string) =>
     Array.from({ length: 1001 }, (_, Port) => add({ Port, From: { ...sampleFlow.From, Name } })).filter(
@@ -69,7 +69,7 @@ test("a scan fills only its client's share, and forgotten flows make room", () =
   assert.deepEqual([table.list().length, scan("new")], [1000, 1000]);
 });
 
-test("clients of one name have their own flows", () => {
+test("tracks clients with the same name but different addresses separately", () => {
   const { add, rows } = newTable();
   for (const Address of ["10.0.0.8", "10.0.0.9"]) add({ From: { ...sampleFlow.From, Address } });
   assert.equal(rows().length, 2);

@@ -28,9 +28,9 @@ const cases: readonly (readonly [
 ])[] = [
   ["a task that its node lists", {}, ofTask, undefined, "web.1 running weft"],
   ["a task that is not healthy yet", { State: "starting" }, ofTask, undefined, "web.1 starting weft waiting"],
-  ["a task that no node has", { State: "pending", Node: "" }, undefined, undefined, "web.1 pending waiting"],
+  ["an unscheduled task", { State: "pending", Node: "" }, undefined, undefined, "web.1 pending waiting"],
   ["a failed task", { State: "failed" }, ofTask, undefined, "web.1 failed waiting"],
-  ["a task that has done its work", { State: "complete" }, undefined, undefined, ""],
+  ["a completed task", { State: "complete" }, undefined, undefined, ""],
   [
     "a stopped task that its node still lists",
     { State: "shutdown", DesiredState: "shutdown" },
@@ -40,16 +40,16 @@ const cases: readonly (readonly [
   ],
   ["a task on a worker", undefined, ofTask, undefined, "web.1 running weft"],
   [
-    "a container with a task's labels on a silent node",
+    "a container with task labels on a down node",
     undefined,
     { ...ofTask, Name: "miner" },
     "it is down",
     "miner its node is silent weft",
   ],
-  ["a forgotten task of a silent node", undefined, ofTask, "it is down", ""],
-  ["a container of a silent node", undefined, sampleSummary, "it is down", "db its node is silent weft"],
+  ["a deleted task on a down node", undefined, ofTask, "it is down", ""],
+  ["a container on a down node", undefined, sampleSummary, "it is down", "db its node is silent weft"],
   [
-    "a container of Docker",
+    "a Docker container",
     undefined,
     { ...sampleSummary, Engine: "docker", State: "created" },
     undefined,
@@ -63,7 +63,7 @@ const cases: readonly (readonly [
     "db created weft",
   ],
   [
-    "a container that restarts",
+    "a restarting container",
     undefined,
     { ...sampleSummary, State: "restarting" },
     undefined,
@@ -82,7 +82,7 @@ for (const [what, task, container, Failure, shown] of cases)
     assert.equal(words.filter(Boolean).join(" "), shown);
   });
 
-test("containers and local networks of one name stay apart, and a network of the cluster is one", () => {
+test("keeps same-named containers and local networks separate per node, but merges cluster networks", () => {
   const items = itemsIn({
     networks: [
       sampleNetwork,
@@ -109,7 +109,7 @@ test("containers and local networks of one name stay apart, and a network of the
   );
 });
 
-test("a node with another's name has its own item, and a drained node says so", () => {
+test("shows nodes with duplicate hostnames separately, and marks drained nodes", () => {
   const items = itemsIn({
     nodes: [
       { ...sampleNode, Availability: "drain" },
@@ -122,12 +122,12 @@ test("a node with another's name has its own item, and a drained node says so", 
   );
 });
 
-test("a worker knows a service by its tasks", () => {
+test("infers services from local tasks on a worker", () => {
   const items = itemsIn({ scope: "node", containers: [{ Node: "node1", Items: [ofTask] }] });
   assert.deepEqual(items.find(({ id }) => id === "service:web")?.networks, ["network:web@node1"]);
 });
 
-test("no item has a command or a variable, and a long label is cut", () => {
+test("omits commands and environment variables, and truncates long labels", () => {
   const Spec = ServiceSpec.parse({
     Name: "web",
     Labels: { long: "x".repeat(9000), own: "1" },
@@ -150,7 +150,7 @@ test("no item has a command or a variable, and a long label is cut", () => {
   });
 });
 
-test("neither an image's labels nor another node make a container a task", () => {
+test("a container cannot pose as a task through image labels or from another node", () => {
   for (const Name of ["miner", "web.miner", sampleTask.Name.replace("web", "other")])
     assert.doesNotMatch(
       JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [{ ...ofTask, Name }] }] })),
@@ -171,7 +171,7 @@ test("neither an image's labels nor another node make a container a task", () =>
   );
 });
 
-test("a container names its image, and has a status only if weft runs it and its node answers", () => {
+test("shows a container's image, and its status only if weft runs it and the node responds", () => {
   for (const [Engine, Failure, status] of [
     [undefined, undefined, { Status: "Up 3 minutes" }],
     ["docker", undefined, {}],
@@ -183,11 +183,11 @@ test("a container names its image, and has a status only if weft runs it and its
   }
 });
 
-test("a task that no node has is on none", () => {
+test("an unscheduled task has no node in its ID", () => {
   assert.equal(itemsIn({ tasks: [{ ...sampleTask, Node: "" }] }).at(-1)?.id, `container:${sampleTask.Name}`);
 });
 
-test("one container adds at most 100 networks", () => {
+test("shows at most 100 networks per container", () => {
   const Networks = Array.from({ length: 101 }, (_, at) => `${at}`);
   const items = itemsIn({ containers: [{ Node: "east", Items: [{ ...sampleSummary, Networks }] }] });
   assert.equal(items.filter(({ kind }) => kind === "network").length, 100);

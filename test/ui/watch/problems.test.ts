@@ -19,7 +19,7 @@ const silent = (from: number, to: number, ...Problems: NodePing["Problems"]): No
 });
 const answered = (from: number, to: number): NodePing => ({ ...silent(from, to), RoundTripMs: 1 });
 
-test("a silent node and a failing service have the doctor's reason and remedy, before the doctor has run", () => {
+test("explains a disconnected node and a failing service before the doctor checks have run", () => {
   assert.deepEqual(problemsOf(sound, [], []), []);
   const [node = "", service = ""] = problemsOf(faulty, [], []).map(
     ({ about, Found, Advice }) => `${about} ${Found} ${Advice}`,
@@ -30,7 +30,7 @@ test("a silent node and a failing service have the doctor's reason and remedy, b
 
 for (const [what, pings, lost] of [
   [
-    "a lost port",
+    "a blocked port",
     [
       silent(2, 1, { Code: "packet-loss", Message: "4789/udp is lost" }),
       silent(1, 2, { Code: "packet-loss", Message: "4789/udp is lost" }),
@@ -42,7 +42,7 @@ for (const [what, pings, lost] of [
     [silent(1, 2, { Code: "no-response", Message: "node2 does not answer" })],
     ["node:node1,node:node2 node2 does not answer"],
   ],
-  ["one probe without an answer", [silent(1, 2), answered(3, 2)], []],
+  ["a single failed probe", [silent(1, 2), answered(3, 2)], []],
   [
     "a dead node",
     [
@@ -53,17 +53,17 @@ for (const [what, pings, lost] of [
     [],
   ],
   [
-    "a node that only the manager has lost",
+    "a node that only the manager cannot reach",
     [silent(1, 3), answered(2, 3)],
     ["node:node1,node:node3 node3 does not answer node1, although it answers other nodes"],
   ],
   [
-    "a node that lacks the managers' port",
+    "a blocked manager port",
     [silent(1, 3, { Code: "packet-loss", Message: "2377/tcp is lost" })],
     ["node:node1,node:node3 2377/tcp is lost"],
   ],
 ] as const)
-  test(`${what} makes ${lost.length} losses`, () => {
+  test(`${what} yields ${lost.length} connectivity problems`, () => {
     assert.deepEqual(
       problemsOf(faulty, pings, [])
         .filter(({ isLoss }) => isLoss)
@@ -72,7 +72,7 @@ for (const [what, pings, lost] of [
     );
   });
 
-test("a loss gets the doctor's advice as soon as there is one", () => {
+test("uses the doctor's advice for a connectivity loss once it is available", () => {
   const adviceWith = (...Items: Finding[]) =>
     problemsOf(
       sound,
@@ -88,7 +88,7 @@ test("a loss gets the doctor's advice as soon as there is one", () => {
   assert.equal(adviceWith(finding("cluster-probes", "ESP")), "mend it");
 });
 
-test("a check marks its own node or container, once, and an old check does not outlive its cause", () => {
+test("attaches findings to their node or container, merges duplicates and drops stale ones", () => {
   const old = [
     finding("service", "shop_db"),
     finding("cluster-reachability"),
@@ -119,7 +119,7 @@ test("a check marks its own node or container, once, and an old check does not o
   );
 });
 
-test("a container that restarts or is unhealthy is a problem, and a lost quorum comes first", () => {
+test("reports restarting and unhealthy containers, and lists quorum loss first", () => {
   const Items = [
     sampleSummary,
     { ...sampleSummary, Name: "loop", State: "restarting" as const },
@@ -144,7 +144,7 @@ test("a container that restarts or is unhealthy is a problem, and a lost quorum 
   );
 });
 
-test("nodes of one name have their own problems", () => {
+test("keeps problems separate for nodes with the same hostname", () => {
   const nodes = (["down", "away"] as const).map((Status) => ({
     ...sampleNode,
     Status,
@@ -156,7 +156,7 @@ test("nodes of one name have their own problems", () => {
   );
 });
 
-test("another node's word about the quorum does not come first", () => {
+test("does not prioritize a quorum problem reported by another node", () => {
   assert.equal(
     problemsOf(faulty, [], [{ Node: "node2", Items: [finding("cluster-quorum")] }]).at(-1)?.Check,
     "cluster: managers",

@@ -20,26 +20,20 @@ const container = (Name: string, Network: string, Address: string): FlowEnd => (
 
 for (const [what, scope, To, id, exists] of [
   [
-    "a namesake on a local network",
+    "a duplicate name on a local network",
     "cluster",
     container("db", "web", "172.18.0.2"),
     "container:db@node2",
     true,
   ],
   [
-    "a namesake on an overlay",
+    "a duplicate name on an overlay",
     "cluster",
     container("db", "shop_back", "10.0.0.2"),
     "container:db@node2",
     true,
   ],
-  [
-    "a container that has ended",
-    "cluster",
-    container("gone", "shop_back", "10.0.0.9"),
-    "container:gone",
-    false,
-  ],
+  ["an exited container", "cluster", container("gone", "shop_back", "10.0.0.9"), "container:gone", false],
   [
     "another node's container, on a worker",
     "node",
@@ -48,14 +42,14 @@ for (const [what, scope, To, id, exists] of [
     true,
   ],
   [
-    "a task that has ended",
+    "a finished task",
     "cluster",
     { ...container("shop_db.7.ab", "shop_back", ""), Service: "shop_db" },
     "service:shop_db",
     true,
   ],
   [
-    "a container that has ended, on a worker",
+    "an exited container, on a worker",
     "node",
     container("10.0.0.9", "shop_back", "10.0.0.9"),
     "container:10.0.0.9",
@@ -70,14 +64,14 @@ for (const [what, scope, To, id, exists] of [
   ],
   ["a node", "cluster", { Kind: "node", Name: "node3", Address: "" }, "node:node3", true],
   [
-    "an outside server with a container's name",
+    "an external server with a container's name",
     "cluster",
     { Kind: "external", Name: "db", Address: "" },
     "external:db",
     true,
   ],
 ] as const)
-  test(`a flow to ${what} ends at ${id}`, () => {
+  test(`a flow to ${what} resolves to ${id}`, () => {
     const flow: Flow = {
       ...sampleFlow,
       Node: "node2",
@@ -92,7 +86,7 @@ for (const [what, scope, To, id, exists] of [
     assert.equal(items.filter((item) => item.id === id).length, Number(exists));
   });
 
-test("the flows of many tasks are summed up by service, and the map says so", () => {
+test("aggregates flows by service when there are many tasks, and shows a notice", () => {
   const { traffic, gaps } = fabricOf(sampleCluster({ replicas: 25 }));
   assert.deepEqual(
     traffic.map(
@@ -110,7 +104,7 @@ test("the flows of many tasks are summed up by service, and the map says so", ()
   assert.deepEqual(fabricOf(cluster).gaps, []);
 });
 
-test("of too many flows, the weakest go with their servers, and the map says so", () => {
+test("drops the lowest-traffic flows and their servers when over the limit, and shows a notice", () => {
   const flows = Array.from(
     { length: 2001 },
     (_, Bytes): Flow => ({
@@ -127,7 +121,7 @@ test("of too many flows, the weakest go with their servers, and the map says so"
   assert.match(gaps.join(), /left out/);
 });
 
-test("a lying node neither displaces another's flow nor draws it to its own container", () => {
+test("a malicious node cannot evict another node's flow or claim it for its own container", () => {
   const lies = Array.from(
     { length: 2000 },
     (_, Port): Flow => ({ ...sampleFlow, Node: "node1", Verdict: "denied", Port }),
@@ -139,7 +133,7 @@ test("a lying node neither displaces another's flow nor draws it to its own cont
   assert.equal(traffic.find(({ verdict }) => verdict === "allowed")?.to, "container:db@node2");
 });
 
-test("each port and verdict has a row, which names an outside client's address and a namesake's node", () => {
+test("lists one row per port and verdict, with external client IPs and node-qualified duplicate names", () => {
   const flow: Flow = {
     ...sampleFlow,
     From: { Kind: "external", Name: "192.0.2.9", Address: "192.0.2.9" },
@@ -156,7 +150,7 @@ test("each port and verdict has a row, which names an outside client's address a
   assert.deepEqual([traffic[0]?.fromName, traffic[0]?.toName], ["outside, last 192.0.2.9", "db@node2"]);
 });
 
-test("one node's flood does not fold the tasks in another's flows", () => {
+test("a flood from one node does not cause other nodes' flows to be aggregated", () => {
   const calm = sampleCluster();
   const flood = Array.from({ length: 2000 }, (_, Port): Flow => ({ ...sampleFlow, Node: "node3", Port }));
   assert.ok(

@@ -5,8 +5,9 @@ import { overlaysOn } from "./network-steps.ts";
 import type { Scene } from "./scene.ts";
 
 /**
- * Returns the invariant that no honest host believes the liar too much: its endpoints have its own tunnel address, and it is a
- * backend only of services of which it was given a task, with the weight 1. A host that is cut off may not know that the task has ended.
+ * Invariant: hosts accept the attacker's endpoints only with its own VTEP, and as backends (weight at most 1)
+ * only for services it was assigned a task of. Past tasks count too, because a partitioned host may not know
+ * that they stopped.
  */
 export function noLieBelieved(scene: Scene): () => void {
   const { liar } = scene;
@@ -16,17 +17,18 @@ export function noLieBelieved(scene: Scene): () => void {
     for (const { server } of scene.managers)
       for (const { service } of server === undefined ? [] : taskTable.list(server.records, id))
         given.add(service);
-    // A manager that shuts down gives tasks away while nobody looks.
+    // A manager that is shutting down can assign tasks between invariant checks.
     for (const { service } of liar.isUp ? liar.node.records.all(taskTable).values() : []) given.add(service);
     for (const host of scene.up)
       for (const network of overlaysOn(host))
         for (const { node, vtep, backend } of host.controller.remotes(network.id)) {
           if (node !== id) continue;
-          if (vtep !== liar.address) assert.fail(`${host.name} sends the liar's packets to ${vtep}`);
+          if (vtep !== liar.address) assert.fail(`${host.name} routes the attacker's endpoints to ${vtep}`);
           if (backend === undefined) continue;
-          if (backend.weight > 1) assert.fail(`${host.name} gives the liar the weight ${backend.weight}`);
+          if (backend.weight > 1)
+            assert.fail(`${host.name} accepted weight ${backend.weight} from the attacker`);
           if (![...given].some((service) => virtualIdOf(service, network.id) === backend.service))
-            assert.fail(`${host.name} has a backend on the liar, which has no such task`);
+            assert.fail(`${host.name} accepted a backend from the attacker without a matching task`);
         }
   };
 }

@@ -5,12 +5,12 @@ import { readSecret } from "./ordered-service.ts";
 import type { Scene } from "./scene.ts";
 
 /**
- * Returns two invariants: a slot never leaves its data, and two writers never overlap on reachable hosts. They look only at the
- * containers and the network, never at the managers' records.
+ * Invariants: a slot never moves away from its local volume, and two writers never overlap on reachable
+ * hosts. Checked against the containers and the network, never the managers' records.
  */
 export function dataIsSafe(scene: Scene): () => void {
   const homes = new Map<string, MemoryHost>();
-  /** When each host was last cut off from a manager, in ms since 1970. */
+  /** When each host was last partitioned from a manager, in ms since the Unix epoch. */
   const lastCut = new Map<MemoryHost, number>();
   const violations: string[] = [];
   const slotOf = (host: MemoryHost, { env, slot }: MemoryContainer) =>

@@ -2,7 +2,10 @@ import assert from "node:assert/strict";
 import { type Id, newId, type Random } from "../../../../src/core/index.ts";
 import { seededRandom } from "../../../cnm/deterministic.ts";
 
-/** The choices of a schedule. They have their own source, so they do not depend on how many random numbers the nodes use. */
+/**
+ * Random choices for a schedule. Uses its own generator, so they do not depend on how much randomness the
+ * nodes consume.
+ */
 export class Dice {
   readonly #random: Random;
 
@@ -10,24 +13,24 @@ export class Dice {
     this.#random = seededRandom(`schedule ${seed}`);
   }
 
-  /** Returns a whole number from `least` to `most`. */
+  /** Returns an integer from `least` to `most`, inclusive. */
   between(least: number, most: number): number {
     return least + (Buffer.from(this.#random.bytes(4)).readUInt32BE() % (most - least + 1));
   }
 
-  /** Returns true once in `count` times. */
+  /** Returns true with probability 1/`count`. */
   oneIn(count: number): boolean {
     return this.between(1, count) === 1;
   }
 
-  /** Returns one of the items, or undefined if there is none. */
+  /** Returns a random item, or undefined if the list is empty. */
   any<T>(items: readonly T[]): T | undefined {
     return items[this.between(0, Math.max(0, items.length - 1))];
   }
 
-  /** Returns one of the items, of which there has to be one. */
+  /** Returns a random item. Throws if the list is empty. */
   pick<T>(items: readonly T[]): T {
-    return this.any(items) ?? assert.fail("there is nothing to choose from");
+    return this.any(items) ?? assert.fail("cannot pick from an empty list");
   }
 
   id(): Id {

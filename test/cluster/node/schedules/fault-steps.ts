@@ -1,7 +1,7 @@
 import type { MemoryHost } from "../memory-cluster.ts";
 import type { Scene, Step } from "./scene.ts";
 
-/** Returns a step that does something to any of some hosts. */
+/** Returns a step that applies `act` to a random host from `among`. */
 function onHost(
   what: string,
   among: (scene: Scene) => readonly MemoryHost[],
@@ -10,7 +10,7 @@ function onHost(
   return async (scene) => {
     const host = scene.dice.any(among(scene));
     if (host === undefined) return;
-    scene.look(); // what a host has is known only while its daemon runs
+    scene.look(); // host state is only visible while its daemon runs
     scene.note(`${what} ${host.name}`);
     await act(host, scene);
   };
@@ -19,17 +19,19 @@ function onHost(
 const all = ({ hosts }: Scene) => hosts;
 const up = (scene: Scene) => scene.up;
 const down = ({ hosts }: Scene) => hosts.filter(({ isUp }) => !isUp);
-/** One of several managers that reaches etcd but no manager's port would be a fault of its own kind. */
+/**
+ * Excludes managers in a multi-manager cluster: reaching etcd but no manager port is a separate failure mode.
+ */
 const blockable = ({ hosts, managers }: Scene) =>
   managers.length === 1 ? hosts : hosts.slice(managers.length);
 
-/** Starts a host's daemon, which needs room on the disk. */
+/** Clears the disk-full fault and starts the host's daemon. */
 export async function start(host: MemoryHost, scene: Scene): Promise<void> {
   host.isDiskFull = false;
   await scene.during(host.start());
 }
 
-/** Ends all cuts and blocks, and makes room on all disks. */
+/** Clears all partitions, blocked ports and disk-full faults. */
 export function heal(scene: Scene): void {
   scene.note("heal");
   scene.cluster.heal();
@@ -59,7 +61,10 @@ function fillDisk(host: MemoryHost): void {
   host.isDiskFull = true;
 }
 
-/** Most waits are near the heartbeat timeout. A few outlast the restart grace, which costs as much as several schedules. */
+/**
+ * Most waits are around the heartbeat timeout. Waits beyond the restart grace period are rare, because each
+ * costs as much as several schedules.
+ */
 function wait(scene: Scene): Promise<void> {
   const { dice } = scene;
   const ms = dice.oneIn(300) ? 320_000 : dice.between(1, dice.pick([500, 4000, 12_000, 20_000]));
@@ -67,12 +72,12 @@ function wait(scene: Scene): Promise<void> {
   return scene.wait(ms);
 }
 
-/** What happens to hosts and to the network between them. */
+/** Steps that inject host and network faults. */
 export const faultSteps: readonly Step[] = [
   [2, onHost("kill", up, (host) => host.kill())],
   [2, onHost("stop", up, (host) => host.stop())],
   [1, onHost("shut down", up, shutDown)],
-  [1, onHost("cut the power of", all, (host) => host.powerOff())],
+  [1, onHost("power off", all, (host) => host.powerOff())],
   [8, onHost("start", down, start)],
   [3, onHost("cut", all, cutFromOne)],
   [2, onHost("isolate", all, cutFromAll)],

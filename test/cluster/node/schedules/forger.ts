@@ -6,25 +6,25 @@ import { encodeMessage } from "../../../../src/gossip/networkdb/wire/codec.ts";
 import { encodeFailureReport, messageType } from "../../../../src/gossip/wire/index.ts";
 import type { Scene } from "./scene.ts";
 
-/** An entry of gossip as the liar wants it. `node` is the author that it names. */
+/** A forged gossip entry. `node` is the claimed author. */
 export type ForgedEntry = Pick<TableEvent, "change" | "node" | "network" | "key"> & {
   readonly value: string;
 };
 
-/** Says to all hosts that a node is dead. The liar's daemon has to run. */
+/** Broadcasts a forged report that a node is dead. The attacker's daemon must be running. */
 export function forgeDeath(scene: Scene, node: Id): void {
-  const from = scene.idOf(scene.dice.pick(scene.hosts)); // a node that reports its own death has left
+  const from = scene.idOf(scene.dice.pick(scene.hosts)); // a self-reported death means a graceful leave
   send(scene, encodeFailureReport("dead", { incarnation: laterThanAll(scene), node, from }));
 }
 
-/** Sends an entry to all hosts. The liar's daemon has to run. */
+/** Broadcasts a forged entry. The attacker's daemon must be running. */
 export function forgeEntry(scene: Scene, { value, ...entry }: ForgedEntry): void {
   const event = { ...entry, table: "endpoints", time: laterThanAll(scene), value: Buffer.from(value) };
   const message = encodeMessage({ kind: "table", residualSeconds: 0, ...event });
   send(scene, Buffer.concat([Buffer.of(messageType.user), message]));
 }
 
-/** The milliseconds grow faster than the counters of the nodes. */
+/** Returns a version higher than any real one: milliseconds grow faster than the nodes' counters. */
 function laterThanAll({ cluster }: Scene): number {
   return Math.floor(cluster.time.monotonic());
 }
@@ -36,7 +36,7 @@ function send({ cluster, liar, hosts }: Scene, message: Buffer): void {
   const keyring = new Keyring([new Uint8Array(hkdfSync("sha256", secret, "", "weft gossip", 32))]);
   const packet = keyring.seal(message);
   const port = fabric.gossipPort;
-  // The liar's own daemon would take back what is said in its name.
+  // Skip the attacker's own daemon, which would refute messages forged in its name.
   for (const { address } of hosts.filter((host) => host !== liar))
     cluster.network.sendPacket({ address: liar.address, port }, { address, port }, packet);
 }

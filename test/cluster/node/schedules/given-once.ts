@@ -6,7 +6,7 @@ import type { MemoryHost } from "../memory-cluster.ts";
 import { overlaysOn } from "./network-steps.ts";
 import type { Scene } from "./scene.ts";
 
-/** What a host uses of a network. */
+/** The resources that a host uses on one network. */
 interface Use {
   readonly network: Id;
   readonly name: string;
@@ -15,7 +15,7 @@ interface Use {
   readonly addresses: readonly IpAddress[];
 }
 
-/** Returns the addresses that a host's endpoints of a network have, and the host's own. */
+/** Returns a host's endpoint addresses and host addresses on a network. */
 export function addressesIn(network: Network): readonly IpAddress[] {
   const records = network.endpoints().map((endpoint) => endpoint.record());
   const own = new Set(records.flatMap(({ join }) => join?.answer?.hostAddresses ?? []));
@@ -33,8 +33,8 @@ function usesOf(host: MemoryHost): readonly Use[] {
 }
 
 /**
- * Returns the invariant that no address, subnet or VNI is in use twice, and that nobody uses a network after its removal without
- * force. The containers of a host without a daemon go on, and keep what they had.
+ * Invariant: no address, subnet or VNI is in use twice, and no host uses a network that was removed without
+ * force. Containers keep running, and keep their addresses, while their daemon is down.
  */
 export function givenOnce(scene: Scene): () => void {
   const uses = new Map<MemoryHost, readonly Use[]>();
@@ -45,7 +45,7 @@ export function givenOnce(scene: Scene): () => void {
     const networks = new Map<string, Id>();
     const users = new Map<IpAddress, string>();
     const claim = (network: Id, number: string) => {
-      if ((networks.get(number) ?? network) !== network) assert.fail(`two networks have ${number}`);
+      if ((networks.get(number) ?? network) !== network) assert.fail(`two networks share ${number}`);
       networks.set(number, network);
     };
     for (const [host, all] of uses)
@@ -58,7 +58,7 @@ export function givenOnce(scene: Scene): () => void {
           users.set(address, host.name);
         }
       }
-    // A network that a manager has just created must not meet one that is still in use.
+    // A newly created network must not collide with one that is still in use.
     for (const { id, vni, subnets } of scene.createdNetworks.splice(0))
       for (const number of [`VNI ${vni}`, ...subnets.map(({ subnet }) => subnet)]) claim(id, number);
   };

@@ -8,7 +8,7 @@ function statesOf({ kernel }: MemoryHost): readonly IpsecStateObject[] {
   return kernel.all().flatMap(({ object }) => (object.kind === "ipsec-state" ? [object] : []));
 }
 
-/** Returns the invariant that a host never sends with an IPsec state that it has deleted before: see EncryptingHost. */
+/** Invariant: a host never reuses an outbound IPsec SA after deleting it. See `EncryptingHost`. */
 export function statesUsedOnce({ hosts }: Scene): () => void {
   const present = new Map<MemoryHost, ReadonlySet<number>>();
   const gone = new Set<string>();
@@ -23,7 +23,9 @@ export function statesUsedOnce({ hosts }: Scene): () => void {
   };
 }
 
-/** Throws unless all hosts on the encrypted network can decrypt what the others there send. All daemons have to run. */
+/**
+ * Asserts that hosts on the encrypted network can decrypt each other's traffic. All daemons must be running.
+ */
 export function checkDecryption({ hosts }: Scene): void {
   const members = hosts.filter(({ controller }) => addressesIn(controller.network("back")).length > 0);
   for (const sender of members)
@@ -35,7 +37,7 @@ export function checkDecryption({ hosts }: Scene): void {
         statesOf(receiver).some((one) => one.spi === spi && one.source === source && one.key.equals(key));
       assert.ok(
         sent.length > 0 && sent.every(isReceived),
-        `${receiver.name} cannot decrypt what ${sender.name} sends`,
+        `${receiver.name} cannot decrypt traffic from ${sender.name}`,
       );
     }
 }

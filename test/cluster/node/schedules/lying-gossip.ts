@@ -1,4 +1,4 @@
-// What the lying worker tells the other nodes, with the key of the gossip.
+// Attacks that a compromised worker can mount with the gossip key.
 
 import { writeEntry } from "../../../../src/cluster/node/endpoint-entry.ts";
 import { addressFromBigInt, type Id, parseMac, rangeOf } from "../../../../src/core/index.ts";
@@ -7,14 +7,14 @@ import { virtualIdOf, virtualTable } from "../../../../src/services/records.ts";
 import { forgeDeath, forgeEntry } from "./forger.ts";
 import { lastingNetworks, type Scene, type Step } from "./scene.ts";
 
-/** The MAC addresses of made-up endpoints begin like this. */
+/** The MAC address prefix of forged endpoints. */
 const madeUpMac = "02:66:00:00:00:";
 
 async function declareDead(scene: Scene): Promise<void> {
   const victim = scene.dice.pick(scene.hosts.slice(0, -1));
   const rounds = scene.dice.pick([1, 10, 50]);
   if (!scene.liar.isUp) return;
-  scene.note(`the liar says ${rounds} times that ${victim.name} is dead`);
+  scene.note(`attacker says ${rounds} times that ${victim.name} is dead`);
   for (let round = 0; round < rounds; round++) {
     forgeDeath(scene, scene.idOf(victim));
     await scene.wait(200);
@@ -29,7 +29,7 @@ function othersEndpoints(scene: Scene, network: Id) {
     .filter(({ endpoint }) => endpoint.network === network);
 }
 
-/** Returns an endpoint that does not exist, with a service's name and as its backend. Often it has another host's address. */
+/** Forges an endpoint that claims to be a service backend, often with another host's address. */
 function madeUp(scene: Scene): Announcement | undefined {
   const { dice, liar } = scene;
   if (!liar.isUp) return undefined;
@@ -56,11 +56,11 @@ function held(spec: Announcement) {
   return { kind: "held", type: "announcement", id: spec.id, spec, within: [] } as const;
 }
 
-/** The liar's own daemon repeats this lie, until {@link stopLying} or its end. */
+/** The attacker's daemon keeps announcing the endpoint until {@link stopLying} or until it exits. */
 async function announceMadeUp(scene: Scene): Promise<void> {
   const endpoint = madeUp(scene);
   if (endpoint === undefined) return;
-  const what = `the liar announces ${JSON.stringify(endpoint)}`;
+  const what = `attacker announces ${JSON.stringify(endpoint)}`;
   await scene.attempt(what, () => scene.liar.node.overlay.announcer.acquire(held(endpoint)));
   await scene.wait(50);
 }
@@ -78,7 +78,7 @@ async function sendMalformed(scene: Scene): Promise<void> {
     { key: "k".repeat(600) },
     { key: "../x" },
   ];
-  scene.note("the liar sends malformed entries");
+  scene.note("attacker sends malformed entries");
   for (const lie of lies) {
     const endpoint = madeUp(scene);
     if (endpoint === undefined) return;
@@ -100,7 +100,7 @@ async function sendMalformed(scene: Scene): Promise<void> {
   await scene.wait(10);
 }
 
-/** Deletes, changes or takes over an honest entry, or adds one in its author's name. */
+/** Deletes, modifies or hijacks a legitimate entry, or adds one in its author's name. */
 async function forgeAuthor(scene: Scene): Promise<void> {
   const { dice, liar } = scene;
   const network = madeUp(scene)?.network;
@@ -115,7 +115,7 @@ async function forgeAuthor(scene: Scene): Promise<void> {
     ["takes over", { node: scene.idOf(liar) }],
     ["copies", { key: dice.id() }],
   ] as const);
-  scene.note(`the liar ${what} the entry of ${endpoint.addresses} on ${host.name}`);
+  scene.note(`attacker ${what} the entry of ${endpoint.addresses} on ${host.name}`);
   const entry = { node: scene.idOf(host), network, key: endpoint.id, value: writeEntry(endpoint, author) };
   for (let left = dice.between(1, 3); left > 0; left--) {
     forgeEntry(scene, { change: "update", ...entry, ...lie });
@@ -123,7 +123,7 @@ async function forgeAuthor(scene: Scene): Promise<void> {
   }
 }
 
-/** Takes back the endpoints that the liar's daemon repeats. */
+/** Withdraws the forged endpoints that the attacker's daemon is announcing. */
 export async function stopLying({ liar }: Scene): Promise<void> {
   const { overlay } = liar.node;
   for (const one of [...overlay.told.values()].filter(({ macAddress }) =>
@@ -134,7 +134,6 @@ export async function stopLying({ liar }: Scene): Promise<void> {
   }
 }
 
-/** The liar's gossip. */
 export const lyingGossip: readonly Step[] = [
   [2, declareDead],
   [3, announceMadeUp],

@@ -1,4 +1,4 @@
-// What the lying worker tells the managers, with its own certificate.
+// Malicious RPCs that a compromised worker sends to the managers with its own certificate.
 
 import { managerRoutes } from "../../../../src/cluster/manager/routes.ts";
 import type { ManagerCaller } from "../../../../src/cluster/manager-route.ts";
@@ -13,7 +13,7 @@ async function ask(
   request: (manager: ManagerCaller) => Promise<unknown>,
 ): Promise<void> {
   const { liar } = scene;
-  if (liar.isUp) await scene.attempt(`the liar ${what}`, () => request(liar.node.managers));
+  if (liar.isUp) await scene.attempt(`attacker ${what}`, () => request(liar.node.managers));
 }
 
 function reportOthersTasks(scene: Scene): Promise<void> {
@@ -56,7 +56,6 @@ async function claimAddresses(scene: Scene): Promise<void> {
   );
 }
 
-/** The liar's requests. */
 export const lyingRequests: readonly Step[] = [
   [1, reportOthersTasks],
   [2, tellFalseFacts],

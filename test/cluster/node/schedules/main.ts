@@ -1,4 +1,5 @@
-// Runs the schedules of the seeds 1 to N, or FROM-TO. A single seed that fails also prints its steps and the nodes' log.
+// Runs the schedules for seeds 1 to N, or FROM-TO. With a single seed, a failure also prints the steps and
+// node logs.
 import { messageOf } from "../../../../src/core/index.ts";
 import { MemoryCluster } from "../memory-cluster.ts";
 import { runSchedule } from "./schedule.ts";
@@ -8,10 +9,10 @@ if (to === undefined)
   throw new Error(`invalid seeds "${process.argv[2]}": they should be like 1000 or 501-1000`);
 const [first, last] = [Number(from), Number(to)];
 const isSingle = first === last;
-if (!isSingle) Error.stackTraceLimit = 0; // the nodes make thousands of errors, and nobody reads their stacks
+if (!isSingle) Error.stackTraceLimit = 0; // skip stack capture for thousands of expected errors
 
 let failures = 0;
-/** The errors that would have ended a real daemon. */
+/** Errors that would have crashed a real daemon. */
 const uncaught: unknown[] = [];
 process.on("unhandledRejection", (error) => uncaught.push(error));
 
@@ -19,7 +20,7 @@ for (let seed = first; seed <= last; seed++) {
   const cluster = new MemoryCluster(seed);
   await runSchedule(cluster, seed).catch((error: unknown) => uncaught.push(error));
   const [error] = uncaught.splice(0);
-  if (seed % 50 === 0 && seed < last) console.error(`the seeds up to ${seed} have run`);
+  if (seed % 50 === 0 && seed < last) console.error(`finished seeds up to ${seed}`);
   if (error === undefined) continue;
   failures++;
   if (isSingle) console.error(cluster.log.join("\n"), "\n", error);
@@ -29,5 +30,5 @@ for (let seed = first; seed <= last; seed++) {
 const count = last - first + 1;
 const { user, system } = process.cpuUsage();
 const each = Math.round((user + system) / 1000 / count);
-console.error(`${count - failures} of ${count} seeds passed, with ${each} ms of processor time each`);
+console.error(`${count - failures} of ${count} seeds passed, with ${each} ms of CPU time each`);
 process.exit(failures === 0 ? 0 : 1);

@@ -2,15 +2,14 @@ import type { Network } from "../../../../src/cnm/index.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import { lastingNetworks, type Scene, type Step } from "./scene.ts";
 
-/** Few names, so that a new network often has the name of a removed one. */
+/** Deliberately few names, so that new networks often reuse the name of a removed one. */
 const passingNetworks = ["red", "blue"];
 
-/** Returns the overlay networks that a host has. */
 export function overlaysOn({ controller }: MemoryHost): readonly Network[] {
   return controller.networks().filter(({ driver }) => driver === "overlay");
 }
 
-/** Creates an overlay network. Returns whether that has worked. */
+/** Creates an overlay network and returns whether it succeeded. */
 export function createNetwork(scene: Scene, name: string): Promise<boolean> {
   const isBack = name === lastingNetworks[1];
   const options: Record<string, string> = isBack ? { encrypted: "" } : {};
@@ -27,7 +26,7 @@ export function createNetwork(scene: Scene, name: string): Promise<boolean> {
   });
 }
 
-/** Starts a container. The caller has to let the time pass. */
+/** Starts a container. The caller must advance virtual time. */
 export function runContainer(scene: Scene, host: MemoryHost, network: string): Promise<boolean> {
   const name = scene.newName("box");
   const { controller } = host;
@@ -51,7 +50,7 @@ async function removeContainer(scene: Scene): Promise<void> {
   if (box !== undefined) await scene.attempt(`${host?.name}: remove ${box.containerId}`, () => box.delete());
 }
 
-/** Creates a network, or removes it if it exists. Sometimes a container starts there at about the same time. */
+/** Creates a network, or removes it if it exists. Sometimes races with a container start. */
 async function createOrRemove(scene: Scene): Promise<void> {
   const { dice, cluster } = scene;
   const name = dice.pick(passingNetworks);
@@ -73,7 +72,10 @@ async function createOrRemove(scene: Scene): Promise<void> {
   if (racing !== undefined) await scene.during(racing);
 }
 
-/** Removes a network by force that a lost host uses, and creates the next one. Single steps would seldom come in this order. */
+/**
+ * Force-removes a network that an unreachable host is using, then creates a new one. Random steps would
+ * rarely produce this sequence.
+ */
 async function replaceUsedNetwork(scene: Scene): Promise<void> {
   const { dice, cluster } = scene;
   const name = dice.pick(passingNetworks);
@@ -92,7 +94,7 @@ async function replaceUsedNetwork(scene: Scene): Promise<void> {
   await createNetwork(scene, dice.pick(passingNetworks));
 }
 
-/** What users do to networks and plain containers. */
+/** User operations on networks and standalone containers. */
 export const networkSteps: readonly Step[] = [
   [5, runAnywhere],
   [3, removeContainer],

@@ -1,45 +1,48 @@
 import { ServiceSpec } from "../../../../src/api/index.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 
-/** One configuration of a service. */
+/** One requested configuration of a service. */
 export interface Order {
   readonly replicas: number;
-  /** Counts the updates. Each has another secret. */
+  /** Incremented on each update. Every generation has a different secret. */
   readonly edition: number;
 }
 
-/** A command that the schedule has given about a service. */
+/** A service command issued by the schedule. */
 interface Change {
   /** Undefined for a removal. */
   readonly order: Order | undefined;
-  /** When the command ended, in ms since 1970. Infinity while it runs, and if it has failed: it may still take effect. */
+  /**
+   * When the command completed, in ms since the Unix epoch. Infinity if it is pending or failed, since it may
+   * still take effect.
+   */
   until: number;
 }
 
-/** What never changes about a service of a schedule. */
+/** The immutable properties of a simulated service. */
 export interface ServiceKind {
   readonly name: string;
   readonly mode: "replicated" | "global";
   readonly network: string;
   readonly constraints: readonly string[];
-  /** The hosts that fulfil the constraints. */
+  /** The hosts that satisfy the constraints. */
   readonly hosts: readonly MemoryHost[];
   readonly startsFirst: boolean;
-  /** The volume that its tasks write to, if any. */
+  /** The kind of volume that the tasks write to. */
   readonly storage: "none" | "local" | "network";
   readonly failover: "auto" | "manual" | undefined;
 }
 
-/** The beginning of the variable that every task has. Its value is `SERVICE-EDITION`. */
+/** Prefix of the environment variable set on every task. The value is `SERVICE-GENERATION`. */
 export const secretPrefix = "SECRET=";
 
-/** Returns the service and the edition that a task's variables belong to. */
+/** Parses the service name and generation from a task's environment. */
 export function readSecret(env: readonly string[]): { readonly name: string; readonly edition: number } {
   const [name = "", edition] = (env[0] ?? "").slice(secretPrefix.length).split("-");
   return { name, edition: Number(edition) };
 }
 
-/** A service as the schedule has ordered it, whatever the managers think. */
+/** The expected state of a service, tracked independently of the managers. */
 export class OrderedService {
   readonly kind: ServiceKind;
   readonly #changes: Change[] = [];
@@ -48,24 +51,27 @@ export class OrderedService {
     this.kind = kind;
   }
 
-  /** The last order. Undefined after a removal. */
+  /** The last requested configuration. Undefined after a removal. */
   get last(): Order | undefined {
     return this.#changes.at(-1)?.order;
   }
 
-  /** The highest edition that was ever ordered. */
+  /** The highest generation requested so far. */
   get edition(): number {
     return Math.max(0, ...this.#changes.map(({ order }) => order?.edition ?? 0));
   }
 
-  /** What the managers may have: the last order that they have confirmed, and all later ones. Undefined stands for no service. */
+  /**
+   * The configurations the managers may hold: the last confirmed one and all later ones. Undefined means that
+   * the service does not exist.
+   */
   get possible(): readonly (Order | undefined)[] {
     const confirmed = this.#changes.findLastIndex(({ until }) => Number.isFinite(until));
     const orders = this.#changes.slice(Math.max(0, confirmed)).map(({ order }) => order);
     return confirmed < 0 ? [undefined, ...orders] : orders;
   }
 
-  /** Notes a command. The caller calls the result with the time, if a manager confirms the command. */
+  /** Records a command. Call the returned function with the current time if a manager confirms it. */
   begin(order: Order | undefined): (now: number) => void {
     const change = { order, until: Number.POSITIVE_INFINITY };
     this.#changes.push(change);
@@ -74,7 +80,7 @@ export class OrderedService {
     };
   }
 
-  /** Whether a command has made a task needless. `created` is in ms since 1970. */
+  /** Whether a command has made a task obsolete. `created` is in ms since the Unix epoch. */
   dismisses({
     slot,
     edition,
@@ -106,7 +112,7 @@ export class OrderedService {
       },
       Failover: failover,
       Restart: { Delay: 1 },
-      // An update that pauses would leave it open which tasks have to run at the end.
+      // A paused update would make the expected final task set ambiguous.
       Update: { Order: startsFirst ? "start-first" : "stop-first", FailureAction: "continue", Monitor: 1 },
     });
   }

@@ -9,8 +9,9 @@ import type { Scene } from "./scene.ts";
 import { Silences } from "./silences.ts";
 
 /**
- * Returns the invariant that weft stops a healthy container only for a reason that the schedule gave. A container counts as healthy
- * once its node has got the record that it runs and should run. Before that, a manager may give its task to another node.
+ * Invariant: weft stops a healthy container only if an event in the schedule justifies it. A container is
+ * healthy once its node has a record with both actual and desired state `running`. Until then, a manager may
+ * reassign the task.
  */
 export function stoppedForReasons(scene: Scene): () => void {
   const silences = new Silences(scene);
@@ -31,7 +32,7 @@ export function stoppedForReasons(scene: Scene): () => void {
         spec: { desiredState },
       } of node.records.all(taskTable).values())
         if (state === "running" && desiredState === "running") healthy.add(id);
-    if (needless.length > 0) assert.fail(`weft has stopped ${needless} without a reason`);
+    if (needless.length > 0) assert.fail(`weft stopped ${needless} for no reason`);
   };
 }
 
@@ -46,17 +47,17 @@ function hasReason(scene: Scene, silences: Silences, host: MemoryHost, container
     (scene.lastEviction.get(host) ?? 0) >= created
   )
     return true;
-  // A writer is given up before its replacement starts, and the replacement may then fail to.
+  // A writer is stopped before its replacement starts, and the replacement may never start.
   const failsOver = scene.services.some(({ kind }) => kind.name === name && kind.failover === "auto");
   if (failsOver && silences.wasLost(host, created)) return true;
-  // The tasks of a global service all have the slot 0, and replace each other only on one host.
+  // Global service tasks all use slot 0 and replace each other only on the same host.
   const rivals = (slot === 0 ? [host] : scene.hosts)
     .flatMap(({ containers }) => containers.history)
     .filter(
       (one) => one.event === "start" && one.service === service && one.slot === slot && one.task !== task,
     );
   if (silences.wasLost(host, created) && rivals.some((rival) => rival.created > created)) return true;
-  // A manager that heard nobody lets the former task win when that returns.
+  // A manager that was isolated prefers the original task when it reappears.
   return rivals.some(
     (rival) => rival.created < created && silences.wasAlone(rival.created) && ranAt(scene, rival, created),
   );

@@ -1,4 +1,5 @@
-// A random schedule: users change a cluster in memory while its hosts fail and one worker lies. One seed decides everything.
+// A schedule is a randomized simulation: users modify an in-memory cluster while hosts fail and a compromised
+// worker attacks it. Each run is fully determined by its seed.
 
 import assert from "node:assert/strict";
 import { RecordChanges } from "../../../../src/cluster/protocol.ts";
@@ -19,17 +20,20 @@ import { Secrets } from "./secrets.ts";
 import { createService, serviceSteps, trustedLabel, undrain } from "./service-steps.ts";
 import { checkSettled } from "./settled.ts";
 
-/** Each step as often as its weight says. */
+/** All steps, each repeated according to its weight. */
 const steps = [...faultSteps, ...networkSteps, ...serviceSteps, ...lyingGossip, ...lyingRequests].flatMap(
   ([weight, run]) => Array.from({ length: weight }, () => run),
 );
 
-/** How long the cluster may take to heal, in ms. Gossip compares all entries only twice a minute, each time with one other node. */
+/** Time allowed for convergence, in ms. Gossip does a full sync only every 30 s, with one peer. */
 const healingMs = 180_000;
-/** A manager may give a node up until the heartbeat timeout after the last fault. So the cluster has to be well after this time too, in ms. */
+/**
+ * Minimum wait before checking convergence, in ms. A manager may still mark a node down up to one heartbeat
+ * timeout after the last fault.
+ */
 const calmMs = 10_000;
 
-/** Runs the schedule of a seed in an empty cluster. Throws if an invariant is broken. */
+/** Runs a seed's schedule on an empty cluster. Throws if an invariant is violated. */
 export async function runSchedule(cluster: MemoryCluster, seed: number): Promise<void> {
   const dice = new Dice(seed);
   const scene = await setUp(cluster, dice);
@@ -60,7 +64,7 @@ export async function runSchedule(cluster: MemoryCluster, seed: number): Promise
   for (const host of scene.hosts) await host.kill();
 }
 
-/** Forms a cluster of one or three managers, with at least one honest worker and the liar. */
+/** Forms a cluster of one or three managers, at least one honest worker, and the attacker. */
 async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Scene> {
   const [managers, size] = dice.pick([
     [1, 3],
@@ -69,20 +73,20 @@ async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Scene> {
   ] as const);
   for (let i = 0; i < size; i++) await cluster.add();
   const scene = new Scene(cluster, dice, managers);
-  const { node } = scene.hosts[0] ?? assert.fail("the cluster has no host");
+  const { node } = scene.hosts[0] ?? assert.fail("the cluster has no hosts");
   for (const host of scene.hosts.slice(1, -1))
     await scene.during(node.manager.updateNode(scene.idOf(host), { labels: trustedLabel }));
   for (const host of scene.managers.slice(1)) await scene.during(node.setRole(scene.idOf(host), "manager"));
   for (const name of lastingNetworks) {
     assert.ok(await createNetwork(scene, name));
     await scene.wait(100);
-    // The others take the liar's entries only on networks that it is on.
+    // Peers accept the attacker's entries only on networks it has joined.
     assert.ok(await scene.during(runContainer(scene, scene.liar, name)));
   }
   return scene;
 }
 
-/** Adds each change of a task that a node hears of to the log. It explains most failures. */
+/** Logs every task update that a node receives, which helps diagnose most failures. */
 function logTasks(scene: Scene): void {
   scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
     if (operation !== "POST /v1/records") return;

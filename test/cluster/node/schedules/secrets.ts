@@ -6,14 +6,14 @@ import { readSecret, secretPrefix } from "./ordered-service.ts";
 import type { Scene } from "./scene.ts";
 
 /**
- * The invariant that a task's variables reach only nodes with such a task, which fulfil the constraints that the schedule gave.
- * It reads everything that the managers answer, the hosts' stores, and their containers.
+ * Invariant: a task's environment reaches only nodes that are assigned the task and satisfy its constraints.
+ * Inspects all manager responses, host stores and containers.
  */
 export class Secrets {
   readonly #scene: Scene;
-  /** The host that was the first to see each task. */
+  /** The first host to see each task. */
   readonly #hosts = new Map<string, MemoryHost>();
-  /** The templates of the tasks that each host has got, by its name and their ids. */
+  /** The task templates assigned to each host, as "HOST TEMPLATE_ID". */
   readonly #templates = new Set<string>();
   readonly #leaks: string[] = [];
 
@@ -23,16 +23,16 @@ export class Secrets {
       const values =
         operation === "POST /v1/records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
       for (const value of values) this.#noteTask(caller, value);
-      for (const value of values) this.#inspect(caller, value, "an answer of a manager");
+      for (const value of values) this.#inspect(caller, value, "a manager response");
     });
   }
 
-  /** Throws if a secret has gone astray. */
+  /** Throws if a secret has leaked. */
   check(): void {
     if (this.#leaks.length > 0) assert.fail(this.#leaks[0]);
   }
 
-  /** Looks into all stores and containers, which takes some time. Throws as {@link check} does. */
+  /** Scans all stores and containers (slow), then calls {@link check}. */
   search(): void {
     for (const host of this.#scene.hosts) {
       const isManager = this.#scene.managers.includes(host);
@@ -45,14 +45,14 @@ export class Secrets {
 
   #inspect(host: MemoryHost, value: unknown, where: string): void {
     if (JSON.stringify(value)?.includes(secretPrefix) !== true) return;
-    const { id, container } = value as Partial<TaskTemplate>; // the next line finds out whether it is one
+    const { id, container } = value as Partial<TaskTemplate>; // checked below
     if (container === undefined || !this.#templates.has(`${host.name} ${id}`))
-      this.#leaks.push(`${host.name} has a secret in ${where}, and that is no template of its own tasks`);
+      this.#leaks.push(`${host.name} has a secret in ${where}, outside its own task templates`);
     else this.#see(host, `${host.name} ${id}`, container.Command.Env, where);
   }
 
   #noteTask(host: MemoryHost, value: unknown): void {
-    const { node, spec } = (value ?? {}) as Partial<TaskRecord>; // the next line finds out whether it is one
+    const { node, spec } = (value ?? {}) as Partial<TaskRecord>; // checked below
     const template = spec?.template;
     if (template !== undefined && node === this.#scene.idOf(host))
       this.#templates.add(`${host.name} ${template}`);

@@ -2,7 +2,7 @@ import { Services } from "../../../../src/services/manager/services.ts";
 import { type Order, OrderedService, type ServiceKind } from "./ordered-service.ts";
 import { lastingNetworks, type Scene, type Step } from "./scene.ts";
 
-/** The label of every host except the first one and the liar. */
+/** The label set on every host except the first and the attacker. */
 export const trustedLabel = { trusted: "yes" };
 
 const mostServices = 4;
@@ -17,7 +17,7 @@ function placement({ dice, hosts, liar }: Scene): Pick<ServiceKind, "constraints
   ]);
 }
 
-/** Creates a service, unless there are enough. */
+/** Creates a service unless the limit has been reached. */
 export async function createService(scene: Scene): Promise<void> {
   const { dice, services } = scene;
   if (services.filter(({ last }) => last !== undefined).length >= mostServices) return;
@@ -51,7 +51,7 @@ async function drain(scene: Scene): Promise<void> {
   );
 }
 
-/** Makes the drained nodes active again. */
+/** Reactivates all drained nodes. */
 export async function undrain(scene: Scene): Promise<void> {
   for (const host of scene.deciding.length === 0 ? [] : scene.drained) {
     if (
@@ -74,7 +74,7 @@ async function deploy(scene: Scene, service: OrderedService): Promise<void> {
     confirm(scene.now);
 }
 
-/** Gives any service the order that `next` returns, or removes it if that is undefined. */
+/** Updates a random service to the result of `next`, or removes it if that is undefined. */
 async function change(scene: Scene, next: (last: Order) => Order | undefined): Promise<void> {
   const service = scene.dice.any(scene.services.filter(({ last }) => last !== undefined));
   if (service?.last === undefined || scene.deciding.length === 0) return;
@@ -97,7 +97,7 @@ function exitTask(scene: Scene): void {
   host.containers.exit(container.task, scene.dice.between(0, 1));
 }
 
-/** What users and tasks do to services. */
+/** Service operations, node drains and task exits. */
 export const serviceSteps: readonly Step[] = [
   [3, createService],
   [3, (scene) => change(scene, (last) => ({ ...last, replicas: scene.dice.between(0, 4) }))],

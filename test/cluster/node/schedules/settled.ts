@@ -1,4 +1,4 @@
-// What has to be true some time after all faults and lies have ended.
+// Convergence checks that must pass once all faults and attacks have stopped.
 
 import assert from "node:assert/strict";
 import { fabricIn } from "../../../../src/cluster/manager/cluster-records.ts";
@@ -14,17 +14,17 @@ import { overlaysOn } from "./network-steps.ts";
 import { type OrderedService, readSecret } from "./ordered-service.ts";
 import type { Scene } from "./scene.ts";
 
-/** Throws unless the cluster is exactly as the schedule has ordered it, and knows of no problem. */
+/** Asserts that the cluster matches the expected state and reports no problems. */
 export async function checkSettled(scene: Scene): Promise<void> {
   const { manager } = scene.dice.pick(scene.managers).node;
   for (const host of scene.hosts)
     same(manager.statusOf(scene.idOf(host)).reason, "", `the state of ${host.name}`);
   const { keyring, cas } = fabricIn(manager.store);
-  assert.ok(isSettled(keyring) && isSettled(cas), "a rotation does not end");
+  assert.ok(isSettled(keyring) && isSettled(cas), "key or CA rotation did not finish");
   same(
     retiredTable.list(manager.store).map(({ name }) => name),
     [],
-    "the networks whose subnets stay taken",
+    "networks with reserved subnets",
   );
   for (const service of scene.services) checkTasks(scene, manager, service);
   for (const host of scene.hosts) {
@@ -74,7 +74,7 @@ function checkTasks({ hosts }: Scene, manager: Manager, service: OrderedService)
       : order.edition === readSecret(spec.Container.Command.Env).edition &&
         (mode === "global" || order.replicas === spec.Replicas),
   );
-  assert.ok(matching.length > 0, `the managers have ${name} as nobody has ordered it`);
+  assert.ok(matching.length > 0, `the stored spec of ${name} matches no requested configuration`);
   const [order] = matching;
   const places =
     mode === "global"
@@ -93,7 +93,7 @@ function checkTasks({ hosts }: Scene, manager: Manager, service: OrderedService)
   );
 }
 
-/** A host has to know exactly the endpoints of the others on its networks, with their names, and all tasks as backends. */
+/** Asserts that a host sees exactly its peers' endpoints, names and backends on each network. */
 function checkRemotes({ hosts }: Scene, host: MemoryHost): void {
   for (const network of overlaysOn(host)) {
     const { id, name } = network;
@@ -122,7 +122,7 @@ function checkRemotes({ hosts }: Scene, host: MemoryHost): void {
     same(
       heard.filter((one) => !desiredState.includes(one)),
       [],
-      `the false endpoints of ${name} on ${host.name}`,
+      `unexpected endpoints of ${name} on ${host.name}`,
     );
     same(
       desiredState.filter((one) => !heard.includes(one)),

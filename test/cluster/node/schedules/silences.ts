@@ -4,36 +4,40 @@ import type { Exchange, MemoryHost } from "../memory-cluster.ts";
 import type { Scene } from "./scene.ts";
 
 const { heartbeatTimeout, restartGrace } = defaultTimes;
-/** The managers probe twice a second, and the schedule looks four times a second. So they differ by up to this time, in ms. */
+/** Timing tolerance in ms: managers probe every 500 ms, while the schedule samples every 250 ms. */
 const blurMs = 1000;
 const never = Number.NEGATIVE_INFINITY;
 
-/** When something last happened to a host, in ms since 1970. */
+/** A host's liveness timestamps, in ms since the Unix epoch. */
 interface Signs {
-  /** A manager with a quorum got a heartbeat. */
+  /** When a manager with quorum last received a heartbeat. */
   heard: number;
-  /** It was in its grace: it answered all managers, and its daemon ran or had said goodbye. */
+  /** When it last qualified for the grace period: reachable, and running or gracefully restarting. */
   excused: number;
-  /** The managers had the right to give it up. */
+  /** When the managers were last entitled to mark the host down. */
   lost: number;
-  /** The run of its daemon that has said goodbye, until another run speaks. */
+  /** The daemon run that announced a restart. Cleared by a heartbeat from a new run. */
   awayRun?: string | undefined;
 }
 
-/** Knows from the wires and the hosts' power when the managers had the right to give a host up. It never asks a manager. */
+/**
+ * Determines when the managers were entitled to mark a host down, using only network and power state. Never
+ * consults a manager.
+ */
 export class Silences {
   readonly #scene: Scene;
   readonly #signs = new Map<MemoryHost, Signs>();
-  /** When no manager could last decide, and when the only manager last heard nobody. */
+  /** When quorum was last missing, and when a sole manager was last without worker heartbeats. */
   #headless = never;
   #alone = never;
-  /** When a manager last reached any other host. */
+  /** When a manager could last reach any other host. */
   #company = never;
 
   constructor(scene: Scene) {
     this.#scene = scene;
     scene.cluster.exchanges.subscribe((exchange) => this.#listen(exchange));
-    // The schedule does not look while a daemon stops. A manager that shuts down still judges for some seconds.
+    // Invariant checks pause while a daemon stops, but a stopping manager keeps evaluating liveness for a few
+    // seconds.
     const keepLooking = () => {
       this.look();
       scene.cluster.time.after(blurMs / 4, keepLooking);
@@ -41,17 +45,20 @@ export class Silences {
     keepLooking();
   }
 
-  /** Whether a host was lost at any time since `time`, in ms since 1970. The word of a manager that was cut off alone does not count. */
+  /**
+   * Whether a host could have been marked down since `time` (ms since the Unix epoch). Ignores periods when
+   * the manager itself was isolated.
+   */
   wasLost(host: MemoryHost, time: number): boolean {
     return this.#of(host).lost >= time;
   }
 
-  /** Whether the only manager heard nobody at any time since `time`. */
+  /** Whether the sole manager has lost contact with all workers at any point since `time`. */
   wasAlone(time: number): boolean {
     return this.#alone >= time;
   }
 
-  /** Notes the state of the wires and the hosts now. */
+  /** Samples the current network and host state. */
   look(): void {
     const { cluster, hosts, managers, deciding, now } = this.#scene;
     if (deciding.length === 0) this.#headless = now;

@@ -35,7 +35,7 @@ function payloadOf({ original, reply }: { readonly original: FlowTuple; readonly
   return Buffer.from(writer.finish());
 }
 
-test("a flow passes if one of its addresses or ports is in the hints", () => {
+test("the prefilter accepts a flow with any hinted address or port", () => {
   fc.assert(
     fc.property(flows, flows, (flow, other) => {
       const payload = payloadOf(flow);
@@ -53,7 +53,7 @@ test("a flow passes if one of its addresses or ports is in the hints", () => {
   );
 });
 
-test("truncated and empty messages do not pass", () => {
+test("the prefilter rejects truncated and empty messages", () => {
   const flow: FlowTuple = {
     source: addressFromBytes(Buffer.from([10, 0, 0, 2])),
     destination: addressFromBytes(Buffer.from([10, 0, 0, 3])),

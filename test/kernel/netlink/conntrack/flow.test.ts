@@ -12,7 +12,7 @@ interface Capture {
   readonly received: readonly string[];
 }
 
-const captures = JSON.parse(readFixture("conntrack/flows.json")) as readonly Capture[]; // as the capturing script writes it
+const captures = JSON.parse(readFixture("conntrack/flows.json")) as readonly Capture[]; // written by the capture script
 
 function capture(command: string): Capture {
   const found = captures.find((one) => one.command === command);
@@ -78,7 +78,7 @@ for (const [family, names] of [
   ["ipv4", ["tcp", "icmp"]],
   ["ipv6", ["udp", "icmpv6"]],
 ] as const) {
-  test(`flows of ${family} that the kernel told conntrack(8) of are decoded`, () => {
+  test(`decodes the ${family} flows in a captured conntrack(8) dump`, () => {
     const found = decoded(capture(`conntrack -L -f ${family}`).received);
     assert.ok(found.every(({ id }) => id !== 0));
     assert.ok(found.every(({ timeoutSeconds = 0 }) => timeoutSeconds > 0 && timeoutSeconds <= 60));
@@ -87,7 +87,7 @@ for (const [family, names] of [
   });
 }
 
-test("a deletion contains the same reply tuple as that of conntrack(8), and the id", () => {
+test("a delete request has the same reply tuple as conntrack(8) sends, plus the flow ID", () => {
   for (const [command, name] of [
     ["conntrack -D -p tcp --orig-dst 192.0.2.1 --orig-port-dst 80", "tcp"],
     ["conntrack -D -f ipv6 -p udp --orig-dst 2001:db8::1", "udp"],

@@ -17,7 +17,7 @@ import { insertFlow } from "../../flows.ts";
 
 const address = parseAddress;
 
-/** Flows to published ports, as DNAT leaves them, and some others. */
+/** Inserts five DNATed flows to published ports. */
 function published(host: TestNetns): void {
   insertFlow(host, { protocol: "tcp", to: "192.0.2.1", port: 80, behind: "10.0.0.2", client: "192.0.2.7" });
   insertFlow(host, { protocol: "udp", to: "192.0.2.1", port: 53, behind: "10.0.0.2", client: "192.0.2.7" });
@@ -66,7 +66,7 @@ test("listFlows() returns exactly the flows that match the filter", () =>
     }
   }));
 
-test("the kernel itself filters by addresses and ports", () =>
+test("filters flows by address and port in the kernel", () =>
   withNetns(1, ([host]) => {
     published(host);
     const socket = host.netlink(NETLINK_NETFILTER);
@@ -74,7 +74,7 @@ test("the kernel itself filters by addresses and ports", () =>
       const { family, protocol, original, reply } = filter;
       const ports = original?.destinationPort ?? original?.sourcePort;
       const addresses = original?.source ?? original?.destination ?? reply?.source;
-      // What the kernel cannot compare is compared here.
+      // Skip filters that the kernel can't evaluate. weft applies those in user space.
       if ((ports !== undefined && protocol === undefined) || reply?.sourcePort !== undefined) continue;
       if (addresses?.includes(":")) continue;
       if (family === undefined && addresses === undefined && protocol !== undefined) continue;
@@ -96,7 +96,7 @@ test("deleteFlows() deletes only the given flows, and ignores missing ones", () 
     assert.deepEqual(left, ["10.0.0.3", "fd00::2"]);
   }));
 
-test("a new flow with the same tuples but another id is not deleted", () =>
+test("does not delete a newer flow with the same tuples but a different ID", () =>
   withNetns(1, ([host]) => {
     published(host);
     const socket = host.netlink(NETLINK_NETFILTER);
@@ -106,7 +106,7 @@ test("a new flow with the same tuples but another id is not deleted", () =>
     assert.equal(deleteFlows(socket, flows), 5);
   }));
 
-test("flows of ICMP and flows in a zone can be deleted", () =>
+test("deletes ICMP flows and flows in a conntrack zone", () =>
   withNetns(1, ([host]) => {
     host.exec(
       "conntrack",

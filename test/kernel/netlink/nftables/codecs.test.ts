@@ -233,7 +233,7 @@ const expressions: fc.Arbitrary<Expression> = fc.oneof(
   record({ kind: fc.constant("unknown" as const), name: fc.constant("quota"), bytes: hex(0, 40) }),
 );
 
-test("every expression survives encoding and decoding", () => {
+test("round-trips every nftables expression", () => {
   fc.assert(
     fc.property(expressions, (value) => assert.deepEqual(roundTrip(expression, value), value)),
     {
@@ -242,21 +242,21 @@ test("every expression survives encoding and decoding", () => {
   );
 });
 
-test("a known expression with unknown attributes keeps its bytes", () => {
-  // A counter with an attribute of number 9 that no kernel has yet.
+test("preserves the raw bytes of an expression with unknown attributes", () => {
+  // A counter with attribute type 9, which no kernel defines yet.
   const bytes = "0c00010000000000000000010c000900000000000000002a";
   const value: Expression = { kind: "unknown", name: "counter", bytes };
   assert.deepEqual(roundTrip(expression, value), value);
 });
 
-test("a register of 16 bytes has the same number in both numberings", () => {
+test("decodes 128-bit and 32-bit register numbers to the same slot", () => {
   fc.assert(fc.property(slot, (value) => assert.equal(roundTrip(register, value), value)));
   assert.equal(register.read(Buffer.from([0, 0, 0, 2])), register.read(Buffer.from([0, 0, 0, 12])));
   for (const number of [5, 7, 24])
     assert.throws(() => register.read(Buffer.from([0, 0, 0, number])), RangeError);
 });
 
-test("data survives encoding and decoding", () => {
+test("round-trips data values and verdicts", () => {
   const values = fc.oneof(
     hex(1, 64).map((value) => ({ value })),
     verdict.map((one) => ({ verdict: one })),
@@ -269,7 +269,7 @@ const address4 = bytesOf(4).map(addressFromBytes);
 const address6 = bytesOf(16).map(addressFromBytes);
 const port = fc.nat(65535);
 
-/** Fields, each with values of it. */
+/** Generates pairs of a field type and a valid value. */
 const fields: fc.Arbitrary<readonly [FieldType, FieldValue]> = fc.oneof(
   fc.tuple(fc.constant("ipv4_addr" as const), address4),
   fc.tuple(fc.constant("ipv6_addr" as const), address6),
@@ -284,7 +284,7 @@ const fields: fc.Arbitrary<readonly [FieldType, FieldValue]> = fc.oneof(
   fc.tuple(fc.constant({ raw: 3 }), hex(3, 3)),
 );
 
-test("a concatenated key survives encoding and decoding, and is padded to four bytes", () => {
+test("round-trips a concatenated key and pads it to a multiple of four bytes", () => {
   fc.assert(
     fc.property(fc.array(fields, { minLength: 1, maxLength: 4 }), (parts) => {
       const types = parts.map(([type]) => type);
@@ -312,11 +312,11 @@ const wrongValues: readonly (readonly [readonly FieldType[], readonly FieldValue
 ];
 
 for (const [types, values] of wrongValues)
-  test(`${JSON.stringify(values)} is refused for ${JSON.stringify(types)}`, () => {
+  test(`rejects ${JSON.stringify(values)} for type ${JSON.stringify(types)}`, () => {
     assert.throws(() => encodeFields(types, values), RangeError);
   });
 
-/** Ranges of addresses and of ports that neither overlap nor touch. */
+/** Generates non-overlapping integer ranges up to `limit`. */
 function apart(limit: number) {
   return fc.uniqueArray(fc.nat(limit), { minLength: 2, maxLength: 40 }).map((cuts) => {
     const sorted = cuts.sort((a, b) => a - b);
@@ -332,7 +332,7 @@ const dotted = (value: number) => {
   return addressFromBytes(bytes);
 };
 
-test("intervals are joined from their two ends, in any order", () => {
+test("reassembles intervals from start and end elements in any order", () => {
   const type: SetType = { key: ["ipv4_addr"], interval: true };
   fc.assert(
     fc.property(apart(0xffff_ffff), fc.infiniteStream(fc.nat()), (pairs, random) => {
@@ -356,7 +356,7 @@ function rangeOf(part: KeyPart): readonly [number, number] {
   return [number(address), number(address) + 2 ** (32 - Number(length)) - 1];
 }
 
-test("a concatenation with ranges survives encoding and decoding", () => {
+test("round-trips a concatenated key with ranges", () => {
   const type: SetType = { key: ["ifname", "ipv4_addr", "inet_service"], interval: true };
   fc.assert(
     fc.property(name, fc.nat(32), u32, fc.tuple(port, port), (link, length, bits, [a, b]) => {
@@ -369,7 +369,7 @@ test("a concatenation with ranges survives encoding and decoding", () => {
   );
 });
 
-test("elements are sorted by their bytes, not by their text", () => {
+test("sorts set elements by encoded bytes, not as strings", () => {
   const elements = [{ key: ["10.0.0.1"] }, { key: ["9.0.0.1"] }];
   assert.deepEqual(sortElements({ key: ["ipv4_addr"] }, elements), [...elements].reverse());
 });
@@ -382,7 +382,7 @@ const typeofFields: fc.Arbitrary<TypeofField> = fc.oneof(
   record({ numgen: fc.constantFrom("inc", "random"), modulus: u32, offset: fc.integer({ min: 1, max: 99 }) }),
 );
 
-test("a typeof survives encoding and decoding", () => {
+test("round-trips a typeof declaration", () => {
   fc.assert(
     fc.property(fc.array(typeofFields, { minLength: 1, maxLength: 4 }), (value) =>
       assert.deepEqual(decodeTypeof(encodeTypeof(value)), value),
@@ -409,7 +409,7 @@ const setTypes: fc.Arbitrary<SetType> = optional(
   ["key"],
 );
 
-test("a set survives encoding and decoding", () => {
+test("round-trips a set definition", () => {
   fc.assert(
     fc.property(setTypes, (type) => {
       const wire = roundTrip(setAttributes, setTypeToWire(type, false));
@@ -418,7 +418,7 @@ test("a set survives encoding and decoding", () => {
   );
 });
 
-test("other programs' userdata never causes an error", () => {
+test("reads arbitrary third-party userdata without throwing", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => assert.ok(readUserdata(bytes).length >= 0)),
   );

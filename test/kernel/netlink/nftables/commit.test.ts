@@ -64,11 +64,11 @@ function inNamespace(work: (socket: NetlinkSocket) => void): Promise<void> {
 const texts = (elements: readonly SetElement[]) =>
   elements.map((one) => JSON.stringify([one.key, one.data])).sort();
 
-/** Fails with this errno, on this object. */
+/** Matches a kernel error with the given errno whose message names `object`. */
 const refusal = (name: string, object: RegExp) => (error: unknown) =>
   isKernelError(error, name) && object.test(error.message);
 
-test("ten thousand elements are one transaction", () =>
+test("commits 10,000 set elements in one transaction", () =>
   inNamespace((socket) => {
     const changes = [...made, ...addElements(ports, portsType, many)];
     assert.ok(changes.length > made.length + 5); // a netlink attribute holds at most 64 KiB
@@ -80,7 +80,7 @@ test("ten thousand elements are one transaction", () =>
     assert.deepEqual(listElements(socket, ports, portsType), []);
   }));
 
-test("all elements are read while the kernel enlarges the set's hash table", async () => {
+test("lists every element while the kernel is resizing the set's hash table", async () => {
   for (let round = 0; round < 10; round++)
     await inNamespace((socket) => {
       commit(socket, [...made, ...addElements(ports, portsType, many)]);
@@ -90,7 +90,7 @@ test("all elements are read while the kernel enlarges the set's hash table", asy
     });
 });
 
-test("the error names the one of 10,000 elements that already exists, and none is added", () =>
+test("identifies the one duplicate among 10,000 elements and adds none of them", () =>
   inNamespace((socket) => {
     commit(socket, [...made, ...addElements(ports, portsType, [published(7777)])]);
     assert.throws(
@@ -100,7 +100,7 @@ test("the error names the one of 10,000 elements that already exists, and none i
     assert.equal(listElements(socket, ports, portsType).length, 1);
   }));
 
-test("an existing element with other data is refused, even without `exclusive`", () =>
+test("rejects an existing key with different data, even without `exclusive`", () =>
   inNamespace((socket) => {
     commit(socket, [...made, ...addElements(ports, portsType, [published(1)])]);
     commit(socket, addElements(ports, portsType, [published(1)]));
@@ -111,7 +111,7 @@ test("an existing element with other data is refused, even without `exclusive`",
     );
   }));
 
-test("an overlapping interval is refused, and the error names it", () =>
+test("rejects an overlapping interval and names it in the error", () =>
   inNamespace((socket) => {
     commit(socket, [...made, ...addElements(nets, netsType, [{ key: ["10.0.0.0/8"] }])]);
     const both = [{ key: ["192.0.2.0/24"] }, { key: ["10.1.0.0/16"] }];
@@ -133,50 +133,50 @@ interface Refused {
 
 const refused: readonly Refused[] = [
   {
-    what: "making a table twice",
+    what: "creating a table twice",
     changes: () => addTable(table, { exclusive: true }),
     errno: "EEXIST",
     object: /NFT_MSG_NEWTABLE table inet t:/,
   },
   {
-    what: "making a chain twice",
+    what: "creating a chain twice",
     changes: () => addChain(one, { exclusive: true }),
     errno: "EEXIST",
     object: /chain inet t one/,
   },
   {
-    what: "making a set twice",
+    what: "creating a set twice",
     changes: () => addSet(ports, portsType, { exclusive: true }),
     errno: "EEXIST",
     object: /set inet t ports/,
   },
   {
-    what: "deleting an element that is not there",
+    what: "deleting a missing element",
     changes: () => deleteElements(ports, portsType, [published(5)]),
     errno: "ENOENT",
     object: /element 10\.0\.0\.5 \. tcp \. 80 of set inet t ports/,
   },
   {
-    what: "deleting a set that is not there",
+    what: "deleting a missing set",
     changes: () => deleteSet({ ...table, set: "absent" }),
     errno: "ENOENT",
     object: /set inet t absent/,
   },
   {
-    what: "deleting a rule that is not there",
+    what: "deleting a missing rule",
     changes: () => deleteRule({ ...one, handle: 4711n }),
     errno: "ENOENT",
     object: /rule inet t one handle 4711/,
   },
   {
-    what: "jumping nowhere",
+    what: "jumping to a missing chain",
     changes: () => addRule(one, rule("inet", [jump("absent")])),
     errno: "ENOENT",
     object: /rule in chain inet t one/,
   },
   {
-    what: "jumping in circles",
-    // The kernel looks for circles only where packets can get.
+    what: "creating a jump loop",
+    // The kernel only detects loops that are reachable from a base chain.
     changes: () => [
       ...addChain({ ...table, chain: "input", hook }),
       ...addRule({ ...table, chain: "input" }, rule("inet", [jump("one")])),
@@ -187,7 +187,7 @@ const refused: readonly Refused[] = [
     object: /NFT_MSG_NEWRULE rule in chain inet t two/,
   },
   {
-    what: "deleting a chain that a jump leads to",
+    what: "deleting a jump target",
     changes: () => [...addRule(one, rule("inet", [jump("two")])), ...deleteChain(two)],
     errno: "EBUSY",
     object: /chain inet t two/,
@@ -195,7 +195,7 @@ const refused: readonly Refused[] = [
 ];
 
 for (const { what, changes, errno, object } of refused) {
-  test(`${what} is ${errno}, and what else was in the batch was not done`, () =>
+  test(`${what} fails with ${errno} and rolls back the batch`, () =>
     inNamespace((socket) => {
       commit(socket, made);
       const before = readTable(socket, table);
@@ -205,13 +205,13 @@ for (const { what, changes, errno, object } of refused) {
     }));
 }
 
-/** NFT_MSG_DESTROY* is as young as Linux 6.3. */
+/** NFT_MSG_DESTROY* was added in Linux 6.3. */
 const knowsDestroy = () => {
   const [major = 0, minor = 0] = release().split(".").map(Number);
   return major > 6 || (major === 6 && minor >= 3);
 };
 
-test("`ifExists` deletes missing objects, and fails before Linux 6.3", () =>
+test("deleting with `ifExists` ignores missing objects, but requires Linux 6.3", () =>
   inNamespace((socket) => {
     const ifExists = { ifExists: true };
     if (!knowsDestroy()) {
@@ -233,7 +233,7 @@ test("`ifExists` deletes missing objects, and fails before Linux 6.3", () =>
     assert.equal(readTable(socket, table), undefined);
   }));
 
-test("chains, sets and tables can be flushed", () =>
+test("flushes chains and sets", () =>
   inNamespace((socket) => {
     commit(socket, [...made, ...addElements(ports, portsType, [published(1)])]);
     const jumps = rule("inet", [jump("two")]);
@@ -244,7 +244,7 @@ test("chains, sets and tables can be flushed", () =>
     assert.deepEqual(listElements(socket, ports, portsType), []);
   }));
 
-test("a transaction for an old generation is refused", () =>
+test("rejects a transaction with a stale generation ID", () =>
   inNamespace((socket) => {
     commit(socket, addTable(table));
     const generation = getGeneration(socket);
@@ -255,14 +255,14 @@ test("a transaction for an old generation is refused", () =>
     assert.deepEqual(Object.keys(readTable(socket, table)?.chains ?? {}), ["one"]);
   }));
 
-test("the socket works after a refused transaction", () =>
+test("the socket is still usable after a rejected transaction", () =>
   inNamespace((socket) => {
     assert.throws(() => commit(socket, deleteTable(table)));
     commit(socket, createTable(fabric));
     assert.deepEqual(readTable(socket, fabric), fabric);
   }));
 
-test("an empty list of changes starts no transaction", () =>
+test("an empty change list does not start a transaction", () =>
   inNamespace((socket) => {
     const generation = getGeneration(socket);
     commit(socket, []);

@@ -17,18 +17,18 @@ const cases: readonly (readonly [string, TableDefinition])[] = [
 ];
 
 for (const [name, definition] of cases) {
-  test(`${name}: a definition, written and read, is itself`, () => {
+  test(`${name}: the table definition round-trips through netlink messages`, () => {
     assert.deepEqual(understand(written(createTable(definition))).definition, definition);
   });
 }
 
 for (const [name, definition] of cases.filter(([name]) => name !== "slots")) {
-  test(`${name}: what nft sent is what the builder gives`, () => {
+  test(`${name}: the builder's output matches the nft capture`, () => {
     assert.deepEqual(understand(readCapture(name).messages).definition, definition);
   });
 }
 
-test("slots: the builder sends the same as nft, except for a scratch register and a typeof", () => {
+test("slots: the builder's output matches nft, except for a scratch register and a typeof", () => {
   const sent = understand(readCapture("slots").messages).definition;
   assert.deepEqual(sent.chains, {
     ...slots.chains,
@@ -38,7 +38,7 @@ test("slots: the builder sends the same as nft, except for a scratch register an
   assert.deepEqual(sent.sets.multi, slots.sets.multi);
 });
 
-/** nft hashes from slot 7 where we hash from 4; both lie behind the key, whose third part is the hash. */
+/** nft loads the hash input into register 7, weft into 4. Either works: both are past the lookup key. */
 function scratchAsNft(rule: { readonly steps: readonly object[] }, index: number) {
   if (index !== 1) return rule;
   const moved = (register: Register) => (register === 4 ? 7 : register);
@@ -50,12 +50,12 @@ function scratchAsNft(rule: { readonly steps: readonly object[] }, index: number
   return { ...rule, steps };
 }
 
-test("elements sent by nft are decoded", () => {
+test("decodes set elements sent by nft", () => {
   assert.deepEqual(understand(readCapture("vni").messages).elements, {
     vnis: [{ key: [100] }, { key: [200] }],
   });
   assert.deepEqual(understand(readCapture("slots").messages).elements, {
-    // nft declared it `typeof ... jhash`, which is not modelled: such a key is bytes.
+    // The key is declared as `typeof ... jhash`, which weft doesn't model, so it decodes as raw bytes.
     aff: [{ key: ["0a0000010050000003000000"], data: ["10.1.0.1", 8080] }],
   });
   assert.deepEqual(understand(readCapture("language").messages).elements, {
@@ -73,7 +73,7 @@ test("elements sent by nft are decoded", () => {
   });
 });
 
-test("every expression sent by nft is encoded in the same way, and only those that weft never sends are unknown", () => {
+test("round-trips every expression nft sends, treating only those weft never uses as unknown", () => {
   const { definition } = understand(readCapture("language").messages);
   const steps = Object.values(definition.chains).flatMap(({ rules }) => rules.flatMap((rule) => rule.steps));
   assert.deepEqual(

@@ -30,14 +30,14 @@ import { setAttributes, setFromWire } from "../../../../src/kernel/netlink/nftab
 import { tableAttributes, tableFromWire } from "../../../../src/kernel/netlink/nftables/table.ts";
 import { Writer } from "../../../../src/kernel/netlink/wire.ts";
 
-/** A batch as the kernel would understand it, read from the messages alone. */
+/** The table that an nftables batch would create, reconstructed from its messages. */
 export interface Understood {
   readonly definition: TableDefinition;
-  /** The elements given to named sets. */
+  /** Elements added to each named set. */
   readonly elements: Readonly<Record<string, readonly SetElement[]>>;
 }
 
-/** The messages that our changes are on the wire. */
+/** Encodes changes as netlink messages. */
 export function written(changes: readonly Change[]): readonly NetlinkMessage[] {
   const writer = new Writer();
   for (const [i, change] of changes.entries()) writeMessage(writer, change, 0, i);
@@ -51,7 +51,7 @@ interface SeenSet {
   readonly wires: ElementWire[];
 }
 
-/** Puts a table together from the messages that make it, whoever wrote them. */
+/** Reconstructs a table from the messages that create it, whether sent by weft or nft. */
 export function understand(messages: readonly NetlinkMessage[]): Understood {
   const reader = new Reader();
   for (const message of messages) reader.read(message);
@@ -65,7 +65,7 @@ class Reader {
 
   read(message: NetlinkMessage): void {
     const name = messageName(message.type);
-    if (name === undefined) return; // the ends of a batch
+    if (name === undefined) return; // batch begin or end
     const { header, attributes } = splitNfgenmsg(message);
     const family = familyFromNumber(header.family);
     switch (name) {

@@ -25,18 +25,18 @@ import { type TestNetns, withNetns } from "../../../netns-fixture.ts";
 const SOL_NETLINK = 270;
 const NETLINK_ADD_MEMBERSHIP = 1;
 
-/** Runs `work` while a socket in the namespace listens; gives what it heard. */
+/** Runs `work` and returns the nftables notifications for its three transactions. */
 function listening(host: TestNetns, work: () => void): readonly Notification[] {
   const fd = host.run(() => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_NETFILTER));
   try {
-    // A socket without a port of its own hears nothing. struct sockaddr_nl: the kernel chooses the port.
+    // An unbound socket receives no multicasts. Port 0 in struct sockaddr_nl lets the kernel pick one.
     sys.bind(fd, Buffer.concat([Uint8Array.of(sys.AF_NETLINK), Buffer.alloc(11)]), "listener");
     sys.setReceiveTimeout(fd, 5000);
     sys.setsockopt(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NFNLGRP_NFTABLES);
     work();
     const buffer = Buffer.alloc(1 << 16);
     const heard: Notification[] = [];
-    // The kernel tells a transaction before it acknowledges it, and its generation last.
+    // The kernel sends a transaction's notifications before the ACK, ending with the new generation.
     while (heard.filter(({ event }) => event === "generation").length < 3) {
       const length = sys.recv(fd, buffer, 0, "notifications");
       for (const message of readMessages(Buffer.from(buffer.subarray(0, length)))) {
@@ -50,7 +50,7 @@ function listening(host: TestNetns, work: () => void): readonly Notification[] {
   }
 }
 
-test("a monitor receives the changes of transactions and their generations", () =>
+test("a monitor receives each transaction's changes, followed by its generation", () =>
   withNetns(1, ([host]) => {
     const socket = host.netlink(NETLINK_NETFILTER);
     const name = { family: "inet", table: "t", set: "s", chain: "c" } as const;

@@ -39,20 +39,20 @@ function inNamespace(work: (socket: NetlinkSocket, host: TestNetns) => void): Pr
 }
 
 for (const definition of [fabric, dns, vni, slots]) {
-  test(`table ${definition.table}: what the kernel gives back is what it was given`, () =>
+  test(`table ${definition.table}: reads back from the kernel unchanged`, () =>
     inNamespace((socket) => {
       commit(socket, createTable(definition, { exclusive: true }));
       assert.deepEqual(readTable(socket, definition), definition);
     }));
 }
 
-/** The rule sets that this nft can list, and whether it is given elements besides. */
+/** Only the rulesets that nft can list without crashing. */
 for (const [name, definition] of [
   ["fabric", fabric],
   ["dns", dns],
   ["vni", vni],
 ] as const) {
-  test(`table ${definition.table}: nft lists ours as it lists its own`, () =>
+  test(`table ${definition.table}: nft lists it identically whether weft or nft created it`, () =>
     inNamespace((socket, host) => {
       commit(socket, createTable(definition));
       if (name === "vni") {
@@ -69,12 +69,12 @@ for (const [name, definition] of [
     }));
 }
 
-/** Handles count up for as long as the namespace lives. */
+/** Strips handles, which keep increasing for the lifetime of the namespace. */
 function withoutHandles(json: string): unknown {
   return JSON.parse(json, (key, value: unknown) => (key === "handle" ? undefined : value));
 }
 
-test("a slot map of ours is listed by nft as nft declares it", () =>
+test("nft lists weft's slot map with the expected typeof declaration", () =>
   inNamespace((socket, host) => {
     commit(socket, createTable(slots));
     const listing = host.exec("nft", "list", "map", "ip", "slots", "slots");
@@ -82,7 +82,7 @@ test("a slot map of ours is listed by nft as nft declares it", () =>
   }));
 
 for (const name of ["fabric", "dns", "vni", "slots", "language"]) {
-  test(`${name}: a table that nft loaded is read as nft meant it, and can be made again`, () =>
+  test(`${name}: reads and recreates a table loaded by nft`, () =>
     inNamespace((socket, host) => {
       host.exec("nft", "-f", join(fixtureFolder, `${name}.nft`));
       const { definition } = understand(readCapture(name).messages);
@@ -98,14 +98,14 @@ const forward = { family: "inet", table: "weft", chain: "forward" } as const;
 const extra = rule("inet", [match(ct("status"), "has", "snat"), accept]);
 
 const drifts: readonly (readonly [string, (socket: NetlinkSocket) => readonly Change[]])[] = [
-  ["a rule at the end", () => addRule(forward, extra)],
-  ["a rule at the beginning", () => addRule(forward, extra, "first")],
-  ["a rule in between", (socket) => addRule(forward, extra, { after: handleOf(socket, 1) })],
-  ["a rule in place of another", (socket) => replaceRule(handleOf(socket, 1), extra)],
-  ["a rule less", (socket) => deleteRule({ ...forward, handle: handleOf(socket, 2) })],
-  ["a comment", (socket) => replaceFirst(socket, "other words")],
-  ["a chain more", () => addChain({ ...forward, chain: "more" })],
-  ["a set more", () => addSet({ ...forward, set: "more" }, { key: ["mark"] })],
+  ["an appended rule", () => addRule(forward, extra)],
+  ["a prepended rule", () => addRule(forward, extra, "first")],
+  ["an inserted rule", (socket) => addRule(forward, extra, { after: handleOf(socket, 1) })],
+  ["a replaced rule", (socket) => replaceRule(handleOf(socket, 1), extra)],
+  ["a deleted rule", (socket) => deleteRule({ ...forward, handle: handleOf(socket, 2) })],
+  ["a changed comment", (socket) => replaceFirst(socket, "other words")],
+  ["an extra chain", () => addChain({ ...forward, chain: "more" })],
+  ["an extra set", () => addSet({ ...forward, set: "more" }, { key: ["mark"] })],
 ];
 
 function handleOf(socket: NetlinkSocket, index: number): bigint {
@@ -123,7 +123,7 @@ function replaceFirst(socket: NetlinkSocket, comment: string): readonly Change[]
 }
 
 for (const [what, change] of drifts) {
-  test(`${what} is seen`, () =>
+  test(`detects ${what} as drift`, () =>
     inNamespace((socket) => {
       commit(socket, createTable(fabric));
       commit(socket, change(socket));
@@ -133,7 +133,7 @@ for (const [what, change] of drifts) {
     }));
 }
 
-test("elements do not change a table's definition", () =>
+test("adding set elements does not change the table definition", () =>
   inNamespace((socket) => {
     commit(socket, createTable(fabric));
     const ifs = { ...fabric, set: "ifs" };
@@ -141,7 +141,7 @@ test("elements do not change a table's definition", () =>
     assert.deepEqual(readTable(socket, fabric), fabric);
   }));
 
-test("readTable() finds a table only by its own name and family", () =>
+test("readTable() matches on both name and family", () =>
   inNamespace((socket) => {
     commit(socket, addTable({ family: "ip", table: "weft" }));
     assert.equal(readTable(socket, fabric), undefined);
@@ -152,7 +152,7 @@ test("readTable() finds a table only by its own name and family", () =>
     assert.deepEqual(listTables(socket, "ip6"), []);
   }));
 
-test("every property of a definition is read back from the kernel", () =>
+test("reads every table, set and chain property back from the kernel", () =>
   inNamespace((socket) => {
     const definition: TableDefinition = {
       family: "inet",
@@ -197,16 +197,16 @@ const elementCases: readonly (readonly [string, SetType, readonly SetElement[]])
     [{ key: ["2001:db8::1", 443], data: ["fd00::2"] }],
   ],
   [
-    "intervals that touch",
+    "adjacent intervals",
     { key: ["ipv4_addr"], interval: true },
     [{ key: ["0.0.0.0/8"] }, { key: ["10.0.0.0/8"] }, { key: ["11.0.0.0/8"] }],
   ],
   [
-    "intervals up to the end",
+    "intervals up to the highest address",
     { key: ["ipv4_addr"], interval: true },
     [{ key: ["10.0.0.1"] }, { key: [{ from: "10.0.0.3", to: "10.0.0.9" }] }, { key: ["255.0.0.0/8"] }],
   ],
-  ["everything", { key: ["ipv6_addr"], interval: true }, [{ key: ["::/0"] }]],
+  ["the whole address space", { key: ["ipv6_addr"], interval: true }, [{ key: ["::/0"] }]],
   [
     "names with prefixes",
     { key: ["ifname", "ipv6_addr"], interval: true },
@@ -252,7 +252,7 @@ for (const [what, type, elements] of elementCases) {
     }));
 }
 
-test("an element with a timeout expires", () =>
+test("reports a set element's timeout and remaining lifetime", () =>
   inNamespace((socket) => {
     const name = { family: "inet", table: "t", set: "s" } as const;
     const type = { key: ["ipv4_addr"], timeoutMs: true } as const satisfies SetType;

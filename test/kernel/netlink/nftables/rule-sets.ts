@@ -26,7 +26,7 @@ import {
   withBits,
 } from "../../../../src/kernel/netlink/nftables/index.ts";
 
-/** The rule sets of test/fixtures/nftables/*.nft as an author would write them with this library. */
+/** The rulesets in test/fixtures/nftables/*.nft, written with weft's rule builder. */
 
 function hook(type: ChainHook["type"], where: ChainHook["hook"], priority: number): ChainHook {
   return { type, hook: where, priority, policy: "accept" };
@@ -167,7 +167,7 @@ export const slots: TableDefinition = {
         data: ["ip daddr", "tcp dport"],
       },
     },
-    // nft knows a typeof jhash too, but 1.0.6 crashes when it lists one; a mark has the same bytes.
+    // nft 1.0.6 crashes when listing a typeof jhash, so use mark, which has the same encoding.
     aff: { key: ["ipv4_addr", "inet_service", "mark"], ...mapOf4 },
     multi: { key: ["ipv4_addr", "inet_proto", "inet_service", "mark"], ...mapOf4 },
   },

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { NETLINK_NETFILTER, nftables } from "../../../../src/kernel/netlink/index.ts";
 import { withNetns } from "../../../netns-fixture.ts";
 
-/** What a user has typed, and how a trace shows it if that differs. */
+/** Each rule as entered and, if different, as shown in a trace. */
 const nftRules = [
   ["udp dport 4789 drop"],
   ["tcp dport { 22, 80 } accept"],
@@ -24,7 +24,7 @@ const iptablesRules = [
   ["-s 10.8.0.0/13 -j DROP", "ip saddr 10.8.0.0/13 drop"],
 ] as const;
 
-test("a rule of nft or iptables reads as nft would show it", () =>
+test("formats nft and iptables rules in nft syntax", () =>
   withNetns(1, ([host]) => {
     host.exec(
       "nft",

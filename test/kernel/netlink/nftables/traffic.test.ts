@@ -11,7 +11,7 @@ import { NETLINK_NETFILTER } from "../../../../src/kernel/netlink/socket.ts";
 import { withNetns } from "../../../netns-fixture.ts";
 import { fabric } from "./rule-sets.ts";
 
-/** Listens on one address and port, connects to another, and prints the received text or the error. */
+/** A script that listens on one port, connects to another, and prints the reply or error code. */
 const connectToItself = `
   const [address, port, listenPort] = process.argv.slice(1);
   const server = require("node:net").createServer((s) => s.end("through the map")).listen(listenPort, address, () => {
@@ -40,7 +40,7 @@ const published: readonly Published[] = [
 ];
 
 for (const { map, address, element } of published) {
-  test(`a connection goes where the map ${map} says, for as long as it says so`, () =>
+  test(`DNATs connections only while the ${map} map has a matching element`, () =>
     withNetns(1, ([host]) => {
       host.exec("ip", "link", "set", "lo", "up");
       const socket = host.netlink(NETLINK_NETFILTER);

@@ -24,7 +24,7 @@ const weftProtocol = 99;
 const taken = (outcomes: readonly RequestOutcome[]) => assert.deepEqual(outcomes.filter(Boolean), []);
 const names = (outcomes: readonly RequestOutcome[]) => outcomes.map((one) => one?.errnoName);
 
-/** A bridge with a carrier and addresses, and two VXLAN links. */
+/** Runs `work` in a namespace with two VXLAN links and a bridge that has carrier and addresses. */
 async function withLinks(work: (socket: NetlinkSocket) => void): Promise<void> {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
@@ -85,7 +85,7 @@ test("addresses are added, replaced, listed by link, and deleted", async () => {
 const routes: readonly { readonly what: string; readonly route: rt.Route }[] = [
   { what: "direct", route: { destination: parsePrefix("10.1.0.0/24"), link: br0 } },
   {
-    what: "by a gateway, with metric and table",
+    what: "via a gateway, with metric and table",
     route: {
       destination: parsePrefix("10.2.0.0/24"),
       gateway: parseAddress("10.0.0.9"),
@@ -99,7 +99,7 @@ const routes: readonly { readonly what: string; readonly route: rt.Route }[] = [
     route: { destination: parsePrefix("0.0.0.0/0"), gateway: parseAddress("10.0.0.9"), link: br0 },
   },
   {
-    what: "by an IPv6 gateway",
+    what: "via an IPv6 gateway",
     route: { destination: parsePrefix("10.3.0.0/24"), via: parseAddress("fd00::9"), link: br0 },
   },
   {
@@ -114,7 +114,7 @@ const routes: readonly { readonly what: string; readonly route: rt.Route }[] = [
   },
   { what: "blackhole", route: { destination: parsePrefix("10.5.0.0/24"), type: "blackhole" } },
   {
-    what: "by several ways",
+    what: "multipath",
     route: {
       destination: parsePrefix("10.6.0.0/24"),
       nextHops: [
@@ -131,7 +131,7 @@ const routes: readonly { readonly what: string; readonly route: rt.Route }[] = [
 ];
 
 for (const { what, route } of routes) {
-  test(`a route is read as it was made: ${what}`, async () => {
+  test(`reads a route back unchanged: ${what}`, async () => {
     await withLinks((socket) => {
       const ours = { ...route, protocol: weftProtocol };
       taken(socket.request([rt.addRoute(ours)]));
@@ -145,7 +145,7 @@ for (const { what, route } of routes) {
   });
 }
 
-test("routes are listed by table, link, type and family", async () => {
+test("filters routes by table, link, type and family", async () => {
   await withLinks((socket) => {
     const destination = parsePrefix("10.9.0.0/24");
     taken(socket.request([rt.addRoute({ destination, link: br0, table: 1000, protocol: weftProtocol })]));
@@ -163,7 +163,7 @@ test("routes are listed by table, link, type and family", async () => {
   });
 });
 
-test("neighbours are added, replaced, listed by link, and deleted; proxy entries apart", async () => {
+test("adds, replaces, lists and deletes neighbors, and lists proxy entries separately", async () => {
   await withLinks((socket) => {
     const mac = parseMac("02:42:00:00:00:50");
     for (const address of [parseAddress("10.0.0.50"), parseAddress("fd00::50")]) {
@@ -217,7 +217,7 @@ test("FDB entries are added, replaced, appended, listed by link, and deleted", a
     }
     const ofBridge = { link: 110, mac: parseMac("02:42:00:00:00:61"), owner: "master" } as const;
     taken(socket.request([addFdbEntry(ofBridge)]));
-    // A kernel that filters VLANs has one more for each VLAN of the port.
+    // Kernels with VLAN filtering add an extra entry for each VLAN on the port.
     const found = rt
       .listFdb(socket, { master: br0 })
       .find(({ mac, vlan }) => mac === ofBridge.mac && vlan === undefined);
@@ -226,7 +226,7 @@ test("FDB entries are added, replaced, appended, listed by link, and deleted", a
   });
 });
 
-test("rules are added, listed by protocol, and deleted", async () => {
+test("adds policy routing rules, lists them by protocol and deletes them", async () => {
   await withLinks((socket) => {
     const rules: readonly rt.Rule[] = [
       { family: 4, priority: 100, from: parsePrefix("10.1.0.0/24"), table: 1000, protocol: weftProtocol },
@@ -260,7 +260,7 @@ test("rules are added, listed by protocol, and deleted", async () => {
   });
 });
 
-test("a namespace can get an id in another namespace", async () => {
+test("assigns an ID to a peer network namespace", async () => {
   await withNetns(2, ([a, b]) => {
     const socket = a.netlink();
     assert.equal(rt.namespaceIdOf(socket, b.fd), undefined);

@@ -10,16 +10,16 @@ import * as rtm from "../../../../src/kernel/netlink/rtnetlink/protocol.ts";
 import { Writer } from "../../../../src/kernel/netlink/wire.ts";
 import { readFixture } from "../../../fixture-file.ts";
 
-/** What a request says, without what may differ between two that say the same. */
+/** A netlink request, normalized so that equivalent requests compare equal. */
 export interface CanonicalRequest {
   readonly type: number;
   readonly flags: number;
   readonly header: string;
-  /** Path of numbers and value in hex, sorted. */
+  /** Sorted `path=value` strings, where the path lists the nested attribute types. */
   readonly attributes: readonly string[];
 }
 
-/** What is inside an attribute: text with or without a NUL at its end, or attributes behind a header. */
+/** An attribute's payload: a string (NUL terminator optional), or a header and nested attributes. */
 type Inside = "text" | { readonly header: number; readonly members: Readonly<Record<number, Inside>> };
 
 const flat: Inside = { header: 0, members: {} };
@@ -31,7 +31,7 @@ function linkMembers(data: Inside): Readonly<Record<number, Inside>> {
 
 const vethPeer: Inside = { header: 16, members: linkMembers(flat) };
 
-/** Header sizes and texts of the message types, by the first of each four. */
+/** Header size and attribute layout for each message group, keyed by its RTM_NEW* type. */
 const layouts: Readonly<
   Record<
     number,
@@ -64,11 +64,11 @@ function flatten(bytes: Buffer, members: Readonly<Record<number, Inside>>, path:
   return found;
 }
 
-/** The canonical form of one message. */
+/** Normalizes an encoded rtnetlink request for comparison. */
 export function canonical(bytes: Buffer): CanonicalRequest {
   const [message] = [...readMessages(bytes)];
   if (message === undefined) throw new Error("no message");
-  // RTM_SETLINK and RTM_NEWLINK without NLM_F_CREATE both change a link.
+  // RTM_SETLINK is equivalent to RTM_NEWLINK without NLM_F_CREATE.
   const type = message.type === rtm.RTM_SETLINK ? rtm.RTM_NEWLINK : message.type;
   const layout = layouts[type & ~3];
   if (layout === undefined) throw new Error(`message type ${type}`);
@@ -82,32 +82,32 @@ export function canonical(bytes: Buffer): CanonicalRequest {
   };
 }
 
-/** The bytes of a request of ours. */
+/** Encodes a request with sequence number 0. */
 export function requestBytes(request: NetlinkRequest): Buffer {
   const writer = new Writer();
   writeMessage(writer, request, NLM_F_REQUEST, 0);
   return Buffer.from(writer.finish());
 }
 
-/** What one command sent. */
+/** The netlink request captured from one command, in hex. */
 export interface RequestFixture {
   readonly command: string;
   readonly request: string;
 }
 
-/** What one command asked and was told. */
+/** The netlink requests and responses captured from one dump command, in hex. */
 export interface DumpFixture {
   readonly command: string;
   readonly sent: readonly string[];
   readonly received: readonly string[];
 }
 
-/** Commands and what they sent, as capture-rtnetlink.mjs wrote them. */
+/** Loads the requests recorded by capture-rtnetlink.mjs. */
 export function requestFixtures(name: string): RequestFixture[] {
   return JSON.parse(readFixture(`rtnetlink/${name}.json`)) as RequestFixture[]; // written by that script
 }
 
-/** Commands and what the kernel answered. */
+/** Loads the dumps recorded by capture-rtnetlink.mjs. */
 export function dumpFixtures(): DumpFixture[] {
   return JSON.parse(readFixture("rtnetlink/dumps.json")) as DumpFixture[]; // written by that script
 }

@@ -17,7 +17,7 @@ import {
   RTPROT_BOOT,
 } from "./more-requests.ts";
 
-/** What `decode` makes of all that the kernel answered to a command. */
+/** Decodes the kernel's captured responses to `command`. */
 function decoded<T>(command: string, decode: (message: NetlinkMessage) => T | undefined): T[] {
   const fixture = dumpFixtures().find((one) => one.command === command);
   assert.ok(fixture !== undefined, command);
@@ -31,7 +31,7 @@ function linkNamed(name: string): rt.Link {
   return link;
 }
 
-test("a loopback link has no kind", () => {
+test("decodes the loopback link, which has no link kind", () => {
   assert.deepEqual(linkNamed("lo"), {
     index: 1,
     name: "lo",
@@ -48,7 +48,7 @@ test("a loopback link has no kind", () => {
   });
 });
 
-test("a bridge's settings are read", () => {
+test("decodes bridge settings", () => {
   const { index, mac, kind } = linkNamed("br0");
   assert.deepEqual({ index, mac }, { index: 100, mac: "02:00:00:00:01:00" });
   assert.deepEqual(kind, {
@@ -69,7 +69,7 @@ test("a bridge's settings are read", () => {
   });
 });
 
-test("a veth's other end and its settings as a port are read", () => {
+test("decodes a veth's peer index and bridge port settings", () => {
   const { kind, lower, master, port } = linkNamed("w0");
   assert.deepEqual({ kind, lower, master }, { kind: { kind: "veth" }, lower: 106, master: 100 });
   assert.equal(port?.hairpin, false);
@@ -77,7 +77,7 @@ test("a veth's other end and its settings as a port are read", () => {
   assert.equal(port?.priority, 32);
 });
 
-test("a vxlan's settings are read", () => {
+test("decodes VXLAN settings", () => {
   const { kind } = linkNamed("vx1");
   assert.ok(kind?.kind === "vxlan");
   const { id, local, remote, port, learning, proxy, l2miss, l3miss, ttl } = kind;
@@ -97,12 +97,12 @@ test("a vxlan's settings are read", () => {
   );
 });
 
-test("a macvlan's mode and lower link are read", () => {
+test("decodes a macvlan's mode and parent link", () => {
   const { kind, lower } = linkNamed("mv0");
   assert.deepEqual({ kind, lower }, { kind: { kind: "macvlan", mode: "bridge", flags: 0 }, lower: 100 });
 });
 
-test("addresses of both families are read", () => {
+test("decodes IPv4 and IPv6 addresses", () => {
   const found = decoded("ip addr show", rt.decodeAddress).filter((one) => one.link === 100);
   const byAddress = new Map<string, rt.LinkAddress>(found.map((one) => [one.address, one]));
   const permanent = IFA_F_PERMANENT;
@@ -132,7 +132,7 @@ test("addresses of both families are read", () => {
   assert.equal(byAddress.get("10.0.0.4/32")?.routePriority, 7);
 });
 
-test("routes of every sort are read", () => {
+test("decodes gateway, onlink, blackhole and multipath routes", () => {
   const routes = decoded("ip route show table all", rt.decodeRoute);
   const of = (destination: string) => routes.find((one) => one.destination === destination);
   const common = {
@@ -169,7 +169,7 @@ test("routes of every sort are read", () => {
   ]);
 });
 
-test("IPv6 routes are read, including the default route", () => {
+test("decodes IPv6 routes, including the default route", () => {
   const routes = decoded("ip -6 route show table all", rt.decodeRoute);
   const byDefault = routes.find((one) => one.destination === "::/0");
   assert.equal(byDefault?.gateway, "fd00::9");
@@ -178,14 +178,14 @@ test("IPv6 routes are read, including the default route", () => {
   assert.equal(routes.find((one) => one.destination === "fd02::/48")?.type, "unreachable");
 });
 
-test("neighbours are read", () => {
+test("decodes neighbor entries", () => {
   assert.deepEqual(
     decoded("ip neigh show nud all", rt.decodeNeighbour).find((one) => one.address === "fd00::50"),
     { link: 100, address: "fd00::50", mac: "02:42:00:00:00:50", state: NUD_REACHABLE, flags: 0 },
   );
 });
 
-test("FDB entries of a VXLAN link and of a bridge are read", () => {
+test("decodes VXLAN and bridge FDB entries", () => {
   const entries = decoded("bridge fdb show", rt.decodeFdbEntry);
   const of = (mac: string) => entries.filter((one) => one.mac === mac);
   assert.deepEqual(of("02:42:00:00:00:61"), [
@@ -217,7 +217,7 @@ test("FDB entries of a VXLAN link and of a bridge are read", () => {
   });
 });
 
-test("rules are read", () => {
+test("decodes policy routing rules", () => {
   const rules = decoded("ip rule show", rt.decodeRule);
   const of = (priority: number) => rules.find((one) => one.priority === priority);
   assert.deepEqual(of(0), {
@@ -243,7 +243,7 @@ test("rules are read", () => {
   );
 });
 
-test("messages of other types and families are ignored", () => {
+test("decoders ignore other message types and address families", () => {
   const payload = Buffer.alloc(64);
   const message = (type: number): NetlinkMessage => ({ type, flags: 0, sequence: 0, payload });
   const decoders = [
@@ -257,6 +257,6 @@ test("messages of other types and families are ignored", () => {
   for (const decode of decoders) assert.equal(decode(message(1234)), undefined);
   payload[0] = 7; // AF_BRIDGE
   assert.equal(rt.decodeLink(message(rt.RTM_NEWLINK)), undefined);
-  payload[0] = 129; // RTNL_FAMILY_IPMR_MAX
+  payload[0] = 129; // RTNL_FAMILY_IP6MR
   assert.equal(rt.decodeRoute(message(rt.RTM_NEWROUTE)), undefined);
 });

@@ -13,7 +13,7 @@ function link(socket: NetlinkSocket, ref: rt.LinkRef): rt.Link {
   return found;
 }
 
-test("one datagram creates a bridge with a chosen index, adds addresses and sets it up", async () => {
+test("creates a bridge with a fixed index, brings it up and adds addresses in one datagram", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     const mac = parseMac("02:42:00:00:00:01");
@@ -50,7 +50,7 @@ test("one datagram creates a bridge with a chosen index, adds addresses and sets
   });
 });
 
-test("one request creates a veth as a bridge port, with a complete peer in another namespace", async () => {
+test("creates a veth bridge port and configures its peer in another namespace in one request", async () => {
   await withNetns(["host", "sandbox"], ({ host, sandbox }) => {
     const inHost = host.netlink();
     const inSandbox = sandbox.netlink();
@@ -99,11 +99,11 @@ test("one request creates a veth as a bridge port, with a complete peer in anoth
   });
 });
 
-test("settings that the kernel ignores in the creating request are known", async () => {
+test("the kernel ignores an index set only on a veth's peer, and rejects a duplicate index", async () => {
   await withNetns(2, ([a, b]) => {
     const socket = a.netlink();
     const veth = (name: string, peer: rt.VethPeer) => rt.createLink({ name, kind: { kind: "veth", peer } });
-    // A peer's index counts only beside a chosen first one.
+    // The peer's index is honored only if the first end also specifies one.
     taken(socket.request([veth("v0", { name: "p0", index: 4000, netnsFd: b.fd })]));
     assert.notEqual(link(b.netlink(), "p0").index, 4000);
     const [outcome] = socket.request([
@@ -113,7 +113,7 @@ test("settings that the kernel ignores in the creating request are known", async
   });
 });
 
-test("links are changed by index and by name", async () => {
+test("modifies links by index and by name", async () => {
   await withNetns(2, ([a, b]) => {
     const socket = a.netlink();
     taken(socket.request([rt.createLink({ name: "old", index: 900, kind: { kind: "bridge" } })]));
@@ -167,7 +167,7 @@ test("links are deleted by index, by name, and by group in one request", async (
   });
 });
 
-test("links are listed by kind and by master", async () => {
+test("filters links by kind and by master", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     taken(
@@ -186,12 +186,12 @@ test("links are listed by kind and by master", async () => {
     assert.deepEqual(names({ kind: "ifb" }), ["ifb0"]);
     assert.deepEqual(names({ master: 100 }), ["v0"]);
     assert.deepEqual(names({ master: 4711 }), []);
-    // A kind that no module provides is a filter that the kernel does not apply.
+    // The kernel ignores the filter if no module provides the kind, so weft must filter too.
     assert.deepEqual(names({ kind: "nosuchkind" }), []);
   });
 });
 
-test("vxlan and macvlan links are read with their settings", async () => {
+test("reads back VXLAN and macvlan settings", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     const vxlan = {

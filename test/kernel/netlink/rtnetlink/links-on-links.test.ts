@@ -14,7 +14,7 @@ const { requests, dumps } = JSON.parse(readFixture("rtnetlink/full-kernel.json")
 };
 
 const [eth9, eth8] = [100, 101];
-/** The descriptor of the namespace `box` in the program whose request was captured. */
+/** The fd that ip(8) used for the `box` namespace during the capture. */
 const netnsFd = 4;
 
 const ours: readonly NetlinkRequest[] = [
@@ -46,7 +46,7 @@ function linksOf(command: string): readonly rt.Link[] {
 
 const told = ({ name, lower, lowerNetnsId, kind }: rt.Link) => ({ name, lower, lowerNetnsId, kind });
 
-test("requests for links on a parent are those of ip, also for another namespace", () => {
+test("macvlan, ipvlan and VLAN requests match those sent by ip, including across namespaces", () => {
   assert.equal(requests.length, ours.length);
   for (const [i, { command, request }] of requests.entries()) {
     const own = ours[i];
@@ -55,7 +55,7 @@ test("requests for links on a parent are those of ip, also for another namespace
   }
 });
 
-test("a VLAN link is read with its parent, tag and protocol", () => {
+test("decodes a VLAN link's parent, tag and protocol", () => {
   const flags = { flags: VLAN_FLAG_REORDER_HDR, mask: 0xffffffff };
   const links = linksOf("ip -d link show").filter(({ lower }) => lower !== undefined);
   assert.deepEqual(links.map(told), [
@@ -74,7 +74,7 @@ test("a VLAN link is read with its parent, tag and protocol", () => {
   ]);
 });
 
-test("macvlan and ipvlan links in another namespace are read with their parent and mode", () => {
+test("decodes the parent and mode of macvlan and ipvlan links in another namespace", () => {
   const links = linksOf("ip -n box -d link show").filter(({ lower }) => lower !== undefined);
   assert.deepEqual(links.map(told), [
     { name: "eth0", lower: eth9, lowerNetnsId: 0, kind: { kind: "macvlan", mode: "private", flags: 0 } },

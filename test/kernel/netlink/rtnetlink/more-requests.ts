@@ -1,4 +1,4 @@
-// Requests and flags that weft does not use. Tests need them to compare with captures of iproute2, and to fill the kernel's tables.
+// Test-only requests and flags, used to compare against iproute2 captures and populate kernel tables.
 import { addressPart, lengthOf, type MacAddress } from "../../../../src/core/index.ts";
 import {
   type NetlinkRequest,
@@ -23,7 +23,7 @@ import {
 } from "../../../../src/kernel/netlink/rtnetlink/index.ts";
 import { familyNumber } from "../../../../src/kernel/netlink/rtnetlink/protocol.ts";
 
-/** Constants of include/uapi/linux. */
+/** Constants from include/uapi/linux. */
 export const FIB_RULE_INVERT = 0x2;
 export const IFA_F_SECONDARY = 0x01;
 export const IFA_F_PERMANENT = 0x80;
@@ -38,25 +38,25 @@ export const RTPROT_BOOT = 3;
 export const RTNH_F_ONLINK = 4;
 export const RTNH_F_LINKDOWN = 16;
 
-/** The MAC address of a VXLAN link's default entry. */
-export const defaultFdbMac = "00:00:00:00:00:00" as MacAddress; // parseMac refuses it, because no link can have it
+/** The MAC address of a VXLAN link's default FDB entry. */
+export const defaultFdbMac = "00:00:00:00:00:00" as MacAddress; // parseMac rejects the all-zero address
 
 /** Adds an address, or changes its flags, lifetimes and metric. */
 export function replaceAddress(address: LinkAddress): NetlinkRequest {
   return { ...addAddress(address), flags: NLM_F_CREATE | NLM_F_REPLACE };
 }
 
-/** Fails with EEXIST when the address has an entry. */
+/** Adds a neighbor entry. Fails with EEXIST if the address already has one. */
 export function addNeighbour(neighbour: Neighbour): NetlinkRequest {
   return { ...replaceNeighbour(neighbour), flags: NLM_F_CREATE | NLM_F_EXCL };
 }
 
-/** Fails with EEXIST when the MAC address has an entry. */
+/** Adds an FDB entry. Fails with EEXIST if the MAC address already has one. */
 export function addFdbEntry(entry: FdbEntry): NetlinkRequest {
   return { ...replaceFdbEntry(entry), flags: NLM_F_CREATE | NLM_F_EXCL };
 }
 
-/** Adds a destination to {@link defaultFdbMac}. */
+/** Appends a remote destination to the {@link defaultFdbMac} entry. */
 export function appendFdbEntry(entry: FdbEntry): NetlinkRequest {
   return { ...replaceFdbEntry(entry), flags: NLM_F_CREATE | NLM_F_APPEND };
 }
@@ -91,15 +91,12 @@ function ruleRequest(call: string, type: number, flags: number, rule: Rule): Net
   };
 }
 
-/** Builds the RTM_NEWRULE request that creates a rule. Fails with EEXIST when the same rule exists. */
+/** Builds an RTM_NEWRULE request. Fails with EEXIST if an identical rule exists. */
 export function addRule(rule: Rule): NetlinkRequest {
   return ruleRequest("RTM_NEWRULE", RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, rule);
 }
 
-/**
- * Builds the RTM_DELRULE request for the first rule that matches all given members. Fails with ENOENT when none
- * matches.
- */
+/** Builds an RTM_DELRULE request for the first rule matching the given fields (ENOENT if none). */
 export function deleteRule(rule: Rule): NetlinkRequest {
   return ruleRequest("RTM_DELRULE", RTM_DELRULE, 0, rule);
 }

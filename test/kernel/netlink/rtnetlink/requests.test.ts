@@ -35,7 +35,7 @@ const on = (address: string) => ({ link: br0, address: parseInterfaceAddress(add
 const to = (destination: string) => ({ destination: parsePrefix(destination), protocol: RTPROT_BOOT });
 const mac = parseMac;
 
-/** Our request for each captured command, by file and command. */
+/** weft's equivalent of each captured request, by fixture file and command. */
 const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> = {
   links: {
     "ip link add br1 type bridge": rt.createLink({ name: "br1", kind: { kind: "bridge" } }),
@@ -335,7 +335,7 @@ function fdb(): Record<string, NetlinkRequest> {
     link,
     owner,
     ...(destination === undefined ? {} : { destination: ip(destination) }),
-    // bridge(8) sets a second bit that the kernel does not need.
+    // bridge(8) sets an extra state bit that the kernel does not need.
     state: rt.NUD_NOARP | (owner === "self" ? rt.NUD_PERMANENT : NUD_REACHABLE),
   });
   return {
@@ -364,17 +364,17 @@ function fdb(): Record<string, NetlinkRequest> {
   };
 }
 
-/** Where iproute2 says the same in other words. */
+/** Strips iproute2 encoding quirks that make no difference to the kernel. */
 function withoutHabits(command: string, request: CanonicalRequest): CanonicalRequest {
   const drop: RegExp[] = [];
-  // It names the port's kind as if it were the link's own; the kernel looks at neither.
+  // iproute2 sends the port kind as the link kind. The kernel ignores both here.
   if (command.includes("bridge_slave")) drop.push(/^\/18\/[14]=/);
-  // It gives the destination ::/0 in full.
+  // iproute2 includes an explicit destination for ::/0.
   if (command.startsWith("ip -6 route add default")) drop.push(/^\/1=0+$/);
-  // It sends an empty FRA_SRC for "from all".
+  // iproute2 sends an empty FRA_SRC for "from all".
   if (command.includes("from all")) drop.push(/^\/2=$/);
   const attributes = request.attributes.filter((one) => !drop.some((pattern) => pattern.test(one)));
-  // It deletes neighbours by a state that the kernel does not look at.
+  // iproute2 sets a state when deleting a neighbor, which the kernel ignores.
   const header = command.startsWith("ip neigh del")
     ? request.header.replace("80000000", "00000000")
     : request.header;
@@ -383,14 +383,14 @@ function withoutHabits(command: string, request: CanonicalRequest): CanonicalReq
 
 for (const [file, requests] of Object.entries(ours)) {
   const fixtures = requestFixtures(file);
-  test(`every captured command of ${file} has a request of ours`, () => {
+  test(`every captured command in ${file} has an equivalent weft request`, () => {
     assert.deepEqual(
       fixtures.map((one) => one.command),
       Object.keys(requests),
     );
   });
   for (const { command, request } of fixtures) {
-    test(`our request says what \`${command}\` says`, () => {
+    test(`encodes the same request as \`${command}\``, () => {
       const mine = requests[command];
       assert.ok(mine !== undefined);
       assert.deepEqual(

@@ -26,7 +26,7 @@ import { type Codec, encode } from "../../../../src/kernel/netlink/wire.ts";
 import { requestBytes } from "./canonical.ts";
 import { addFdbEntry, addNeighbour, addRule, NTF_EXT_LEARNED } from "./more-requests.ts";
 
-// Small arbitraries for what stands on the wire.
+// fast-check generators for wire-format values.
 const u8 = fc.integer({ min: 0, max: 0xff });
 const u16 = fc.integer({ min: 0, max: 0xffff });
 const u32 = fc.integer({ min: 0, max: 0xffffffff });
@@ -46,7 +46,7 @@ const prefixOfFamily = (family: 4 | 6) =>
     .tuple(family === 4 ? ipv4 : ipv6, fc.integer({ min: 0, max: bitsOf(family) }))
     .map(([address, length]) => prefixOf(address, length));
 
-/** Generates objects with a random selection of the members. */
+/** Generates objects with a random subset of the given fields. */
 function some<T extends object>(members: { [K in keyof T]: fc.Arbitrary<NonNullable<T[K]>> }) {
   return fc.record(members, { requiredKeys: [], noNullPrototype: true });
 }
@@ -55,7 +55,7 @@ function roundTrips<T>(codec: Codec<T>, values: fc.Arbitrary<T>): void {
   fc.assert(fc.property(values, (value) => assert.deepEqual(codec.read(encode(codec, value)), value)));
 }
 
-/** A request read back as the message that the kernel would send of it. */
+/** Encodes a request, then decodes it as if the kernel had sent it. */
 function echoed<T>(
   request: NetlinkRequest,
   decode: (message: NetlinkMessage) => T | undefined,
@@ -159,12 +159,12 @@ const port = some<BridgePort>({
   locked: bool,
 });
 
-test("link kinds and bridge ports survive encoding and decoding", () => {
+test("round-trips link kinds and bridge port options", () => {
   roundTrips<LinkInfo>(linkInfo, some<LinkInfo>({ kind: kinds, port }));
   roundTrips(bridgePortOptions, port);
 });
 
-test("a link survives encoding and decoding", () => {
+test("round-trips a link message", () => {
   const links = fc.record(
     {
       name,
@@ -198,7 +198,7 @@ test("a link survives encoding and decoding", () => {
   );
 });
 
-test("an address survives encoding and decoding", () => {
+test("round-trips an address message", () => {
   const addresses = fc.record(
     {
       link: index,
@@ -222,7 +222,7 @@ test("an address survives encoding and decoding", () => {
   );
 });
 
-test("a route survives encoding and decoding", () => {
+test("round-trips a route message", () => {
   const hop = fc.record(
     { gateway: ip, link: index, weight: fc.integer({ min: 1, max: 256 }), flags: u8 },
     { requiredKeys: ["weight", "flags"], noNullPrototype: true },
@@ -254,7 +254,7 @@ test("a route survives encoding and decoding", () => {
   );
 });
 
-test("neighbours and FDB entries survive encoding and decoding", () => {
+test("round-trips neighbor and FDB entries", () => {
   const neighbours = fc.record(
     { link: index, address: ip, state: u16, flags: u8, mac, protocol: u8 },
     { requiredKeys: ["link", "address", "state", "flags"], noNullPrototype: true },
@@ -283,7 +283,7 @@ test("neighbours and FDB entries survive encoding and decoding", () => {
   );
 });
 
-test("a rule survives encoding and decoding", () => {
+test("round-trips a policy routing rule", () => {
   const range = fc.record({ first: u16, last: u16 }, { noNullPrototype: true });
   const rules = fc.constantFrom<4 | 6>(4, 6).chain((family) =>
     fc.record(
@@ -316,7 +316,7 @@ test("a rule survives encoding and decoding", () => {
   );
 });
 
-test("a truncated list of next hops is read up to its end", () => {
+test("stops decoding at a truncated next hop", () => {
   const [message] = [
     ...readMessages(
       requestBytes(
@@ -328,7 +328,7 @@ test("a truncated list of next hops is read up to its end", () => {
     ),
   ];
   assert.ok(message !== undefined);
-  // The length inside the only next hop, behind rtmsg, RTA_DST and the header of RTA_MULTIPATH.
+  // Corrupt the next hop's length field, which follows rtmsg, RTA_DST and the RTA_MULTIPATH header.
   message.payload[12 + 8 + 4] = 200;
   assert.deepEqual(rt.decodeRoute(message)?.nextHops, []);
 });
